@@ -98,7 +98,10 @@ impl Service {
 
 /// Returns a name of a request for the audit log. A secret can stand for its user.
 fn logged(name: &str) -> String {
-    format!("{:.NAME_BYTES_MAX$}", without_secrets(name))
+    format!(
+        "{:.NAME_BYTES_MAX$}",
+        without_secrets(crate::error::quotable(name))
+    )
 }
 
 /// Returns a user by its name.

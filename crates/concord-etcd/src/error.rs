@@ -4,6 +4,8 @@ use concord_kv::error::Detail;
 use concord_kv::{Error, ErrorKind};
 use tonic::{Code, Status};
 
+use crate::limits::QUOTED_BYTES_MAX;
+
 macro_rules! errors {
     ($($name:ident, $code:ident, $message:literal;)+) => {
         /// An error of the etcd v3 API.
@@ -147,6 +149,12 @@ pub(crate) fn status(error: &Error) -> Status {
         ErrorKind::BackupFailed | ErrorKind::AuditFailed | _ => Code::Internal,
     };
     Status::new(code, format!("etcdserver: {}", error.message()))
+}
+
+/// Returns the start of a text that is too long to be valid, so that no error copies all of it.
+pub(crate) fn quotable(text: &str) -> &str {
+    text.get(..text.floor_char_boundary(QUOTED_BYTES_MAX))
+        .unwrap_or_default()
 }
 
 fn has_reason(error: &Error, wanted: &str) -> bool {

@@ -35,7 +35,7 @@ use self::input::{Cut, Input};
 use self::methods::{Method, Unreadable, methods};
 pub(crate) use self::output::error_text;
 use crate::error::EtcdError;
-use crate::limits::{JSON_ANSWER_COPIES, JSON_VALUES_MAX};
+use crate::limits::{JSON_ANSWER_COPIES, JSON_REQUEST_COPIES, JSON_VALUES_MAX};
 use crate::services::Services;
 
 /// The start of the headers that become metadata.
@@ -127,6 +127,9 @@ async fn first(method: &Method, services: &Services, input: &mut Input) -> Resul
         Cut::Late => Status::deadline_exceeded("the request body took too long"),
         Cut::Ended => Status::invalid_argument("the request body ended early"),
     })?;
+    let work = text.as_ref().map_or(0, Bytes::len) * JSON_REQUEST_COPIES;
+    let reserved = room::reserve_work(work, || false).await;
+    reserved.map_err(|_| EtcdError::TooManyRequests)?;
     let encode = |text: Bytes| method.encode(&text).map(|message| frame(&message));
     text.map(encode)
         .transpose()

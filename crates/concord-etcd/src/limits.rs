@@ -18,6 +18,13 @@ pub(crate) const WITHOUT_TOKEN_BYTES_MAX: usize = 16 << 10;
 /// hundred times more memory when it is parsed than as text.
 pub(crate) const JSON_VALUES_MAX: usize = 32_768;
 
+/// The memory that the JSON gateway needs to convert a request, as a multiple of its text: that text, its values, and the
+/// message in two forms.
+pub(crate) const JSON_REQUEST_COPIES: usize = 5;
+
+/// The longest name or other text that an error or the audit log quotes.
+pub(crate) const QUOTED_BYTES_MAX: usize = 1 << 10;
+
 /// The memory that the JSON gateway needs for an answer, as a multiple of its message: the message and growing text.
 pub(crate) const JSON_ANSWER_COPIES: u8 = 4;
 

@@ -148,7 +148,11 @@ fn jobs() -> OpenApiRouter<Shared> {
         .routes(routes!(queues::queues))
         .routes(routes!(queues::pause_queue))
         .routes(routes!(queues::resume_queue))
-        .routes(routes!(queues::jobs::list_jobs, queues::enqueue::add_job))
+        .routes(routes!(
+            queues::jobs::list_jobs,
+            queues::enqueue::add_job,
+            queues::jobs::clear_jobs
+        ))
         .routes(routes!(queues::enqueue::add_jobs))
         .routes(routes!(queues::jobs::show_job, queues::jobs::cancel_job))
         .routes(routes!(queues::schedules::list_schedules))

@@ -31,6 +31,19 @@ pub(crate) enum QueueCommand {
     Add(AddJobArgs),
     /// Cancel a job in any state. A running job can no longer complete.
     Cancel(JobArgs),
+    /// Delete the waiting and the dead jobs of a queue. Running jobs continue, and schedules stay.
+    ///
+    /// Without --yes, it only counts them.
+    Clear {
+        #[command(flatten)]
+        args: QueueArgs,
+        /// Only the jobs in this state.
+        #[arg(long, value_parser = ["waiting", "dead"])]
+        state: Option<String>,
+        /// Delete the jobs.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Keep the workers of a queue from starting jobs. Running jobs continue.
     Pause(QueueArgs),
     /// End the pause of a queue.
@@ -114,6 +127,7 @@ impl QueueCommand {
         match self {
             Self::List { client, .. } | Self::Dead { client, .. } => client,
             Self::Jobs { args, .. }
+            | Self::Clear { args, .. }
             | Self::Pause(args)
             | Self::Resume(args)
             | Self::Schedules(args)

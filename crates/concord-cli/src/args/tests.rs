@@ -56,6 +56,7 @@ const FORMS: &[&str] = &[
     "concord queue cancel mail 7",
     "concord queue pause mail",
     "concord queue resume mail",
+    "concord queue clear mail --state dead --yes",
     "concord queue schedules mail",
     "concord queue unschedule mail digest",
     "concord queue dead mail",

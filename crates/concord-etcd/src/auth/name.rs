@@ -2,14 +2,20 @@
 //!
 //! Another name is stored in the escaped form of [`concord_auth::etcd_name`]: the role `admin` becomes `etcd@admin`.
 
-pub(crate) use concord_auth::etcd_name::of_user;
-use concord_auth::etcd_name::{escaped, unescaped};
+use concord_auth::etcd_name::{self, escaped, unescaped};
 use concord_auth::{BuiltinRole, Name, TENANT_ROLE_PREFIX};
+
+use crate::error::quotable;
+
+/// Returns the name under which a user is stored. One that is too long stays too long.
+pub(crate) fn of_user(name: &str) -> String {
+    etcd_name::of_user(quotable(name))
+}
 
 /// Returns the name under which a role that a client has created is stored.
 pub(crate) fn of_role(name: &str) -> String {
     match is_reserved(name) {
-        true => escaped(name),
+        true => escaped(quotable(name)),
         false => of_user(name),
     }
 }

@@ -14,6 +14,8 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Se
 use serde::de::Error as _;
 use serde_json::Value;
 
+use crate::error::quotable;
+
 use crate::calls::POOL;
 
 /// The paths below `/v3/`, and the methods that they call.
@@ -207,7 +209,8 @@ fn write_whole(kind: &MessageDescriptor, message: Bytes, json: &mut Vec<u8>) -> 
 }
 
 /// Removes the fields that messages of this kind do not have, and the line breaks in base64, also from the messages
-/// inside. Rejects text that is not base64. The parser has limited the depth of `json`.
+/// inside. Rejects text that is not base64, and shortens text in place of another type, which an error would quote.
+/// The parser has limited the depth of `json`.
 fn prepare(kind: &MessageDescriptor, json: &mut Value) -> Result<(), serde_json::Error> {
     match json {
         Value::Object(fields) => {
@@ -217,6 +220,12 @@ fn prepare(kind: &MessageDescriptor, json: &mut Value) -> Result<(), serde_json:
             };
             fields.retain(|name, _| field_of(name).is_some());
             for (name, value) in fields {
+                let takes_text = field_of(name).is_some_and(|field| {
+                    !field.is_list() && matches!(field.kind(), Kind::Bytes | Kind::String)
+                });
+                if let (false, Value::String(text)) = (takes_text, &mut *value) {
+                    text.truncate(quotable(text).len());
+                }
                 match (field_of(name).map(|field| field.kind()), value) {
                     (Some(Kind::Message(inner)), value) => prepare(&inner, value)?,
                     // The gateway of etcd does not pass on an empty end, which would mean a range without an end.
@@ -233,7 +242,11 @@ fn prepare(kind: &MessageDescriptor, json: &mut Value) -> Result<(), serde_json:
             Ok(())
         }
         Value::Array(items) => items.iter_mut().try_for_each(|item| prepare(kind, item)),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Ok(()),
+        Value::String(text) => {
+            text.truncate(quotable(text).len());
+            Ok(())
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => Ok(()),
     }
 }
 

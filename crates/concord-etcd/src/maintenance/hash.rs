@@ -35,6 +35,7 @@ pub(super) async fn at(concord: &Concord, revision: Option<Revision>) -> Result<
     // This authorizes the request. A view that waits for its turn would keep old data in memory.
     drop(backups.view("hash").await?);
     let turn = TURN.acquire().await.ok();
+    concord_kv::interface::room::enter(concord_kv::limits::PAGE_ROOM_BYTES).await?;
     let view = concord.service().node().published().view.without_restore();
     // Dropped with this future, if the client does not wait for the answer.
     let waiting = Arc::new(());

@@ -1,6 +1,7 @@
 //! Request bodies: limited in size, typed, and rejected with the standard error format.
 
 mod objects;
+mod quoting;
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -23,6 +24,9 @@ use crate::respond::error::{ApiError, ApiResult};
 use concord_kv::interface::room::{self, Upload};
 use concord_kv::{Error, ErrorKind, limits};
 use concord_query::duration;
+
+/// The memory for an item or a field of a body, with the steps and the results that a handler makes of it.
+const ITEM_BYTES: usize = 512;
 
 /// The content type that a request declares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,14 +62,14 @@ impl Declared {
 #[derive(Debug)]
 pub(crate) struct Json<T>(pub(crate) T);
 
-impl<T: DeserializeOwned> FromRequest<Shared> for Json<T> {
+impl<T: DeserializeOwned + Send> FromRequest<Shared> for Json<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, app: &Shared) -> ApiResult<Self> {
         let declared = Declared(media_type(request.headers()));
         declared.require_json()?;
         let bytes = read(request.into_body(), app.body_bytes_max).await?;
-        json(&bytes).map(Self)
+        reserved_json(&bytes).await.map(Self)
     }
 }
 
@@ -73,7 +77,7 @@ impl<T: DeserializeOwned> FromRequest<Shared> for Json<T> {
 #[derive(Debug)]
 pub(crate) struct MaybeJson<T>(pub(crate) T);
 
-impl<T: DeserializeOwned + Default> FromRequest<Shared> for MaybeJson<T> {
+impl<T: DeserializeOwned + Default + Send> FromRequest<Shared> for MaybeJson<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, app: &Shared) -> ApiResult<Self> {
@@ -83,7 +87,7 @@ impl<T: DeserializeOwned + Default> FromRequest<Shared> for MaybeJson<T> {
             return Ok(Self(T::default()));
         }
         declared.require_json()?;
-        json(&bytes).map(Self)
+        reserved_json(&bytes).await.map(Self)
     }
 }
 
@@ -243,6 +247,19 @@ fn utf8(bytes: &[u8]) -> ApiResult<&[u8]> {
         )),
         other => Ok(other),
     }
+}
+
+/// Does the same as [`json`], and reserves the memory of a long list. It keeps only the text while it waits for that.
+async fn reserved_json<T: DeserializeOwned + Send>(bytes: &[u8]) -> ApiResult<T> {
+    let value = json(bytes)?;
+    let item_bytes = objects::items() * ITEM_BYTES;
+    if item_bytes <= limits::BODY_SMALL_BYTES {
+        return Ok(value);
+    }
+    let mut kept = Some(value);
+    // Boxed, because the future of every request with a body contains this one.
+    Box::pin(room::reserve_work(item_bytes, || kept.take().is_some())).await?;
+    kept.map_or_else(|| json(bytes), Ok)
 }
 
 /// Reads a JSON object into the struct `T`. Unknown fields are errors.

@@ -30,6 +30,10 @@ pub(crate) struct PermitsBody {
     burst: Option<u32>,
     /// The number of permits to take, from 1 to `burst`. Default: 1.
     permits: Option<u32>,
+    /// Give each denial a `retry_after_ms` of its own, which follows that of the previous denial. Callers that wait that
+    /// long then ask about twice each, however many they are. It reserves no permit.
+    #[serde(default)]
+    stagger: bool,
 }
 
 /// The decision of a rate limiter.
@@ -74,7 +78,10 @@ pub(crate) async fn acquire(
         Some(burst) => rate.burst(burst),
         None => rate,
     };
-    let limiter = app.concord.rate_limiter(name, rate);
+    let mut limiter = app.concord.rate_limiter(name, rate);
+    if body.stagger {
+        limiter = limiter.staggered();
+    }
     match limiter.try_acquire(body.permits.unwrap_or(1)).await? {
         Decision::Granted { token } => {
             let answer = PermitsAnswer {

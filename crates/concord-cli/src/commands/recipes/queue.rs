@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use concord_http::json::{
-    CancelledBody, DeadJobsBody, EnqueuedBody, JobBody, JobsBody, PausedBody, QueuesBody, SchedulesBody,
-    delete_existing_schedule, existing_job, job_state, job_value,
+    CancelledBody, ClearedBody, DeadJobsBody, EnqueuedBody, JobBody, JobsBody, PausedBody, QueuesBody,
+    SchedulesBody, delete_existing_schedule, existing_job, job_state, job_value,
 };
 use concord_kv::jobs::{DeadJob, JobInfo, JobState, QueueStatus, ScheduleInfo};
 use concord_kv::{Concord, Error, ErrorKind, Queue};
@@ -38,6 +38,9 @@ pub(crate) async fn run(
                 format!("cancelled a {} job", state.name()),
             )
         }
+        QueueCommand::Clear { args, state, yes } => {
+            clear(out, &db.queue(&args.queue), state.as_deref(), *yes).await
+        }
         QueueCommand::Pause(args) => {
             out.answer(&PausedBody::set(&db.queue(&args.queue), true).await?, "paused")
         }
@@ -64,6 +67,27 @@ pub(crate) async fn run(
             each(&db.queue(&args.queue), args, Queue::delete_dead).await?,
         ),
     }
+}
+
+async fn clear(
+    out: &mut Out,
+    queue: &Queue<()>,
+    state: Option<&str>,
+    is_confirmed: bool,
+) -> Result<(), CliError> {
+    if !is_confirmed {
+        queue.check_exists().await?;
+        let status = queue.status().await?;
+        let counts = [("waiting", status.waiting), ("dead", status.dead)].into_iter();
+        let selected = counts.filter(|(name, _)| state.is_none_or(|state| state == *name));
+        let jobs = Vec::from_iter(selected.map(|(name, count)| format!("{count} {name}"))).join(" and ");
+        return Err(CliError::Usage(format!("this deletes {jobs} jobs: add --yes")));
+    }
+    let cleared = ClearedBody::clear(queue, state).await?;
+    if cleared.deleted() == 0 {
+        note("no queue of this name has such a job: `concord queue list` shows the queues");
+    }
+    out.answer(&cleared, format!("deleted {}", cleared.deleted()))
 }
 
 fn counted(out: &mut Out, verb: &str, count: u64) -> Result<(), CliError> {

@@ -10,6 +10,8 @@ use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
+use super::quoting::Quoting;
+
 /// A JSON deserializer that rejects lists in place of objects at any depth.
 pub(super) struct Objects<D>(D);
 
@@ -20,6 +22,11 @@ const ITEMS_MAX: usize = 250_000;
 thread_local! {
     /// The items of the body that this thread parses.
     static ITEMS: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Returns the items and fields of the body that this thread has parsed last.
+pub(super) fn items() -> usize {
+    ITEMS.get()
 }
 
 impl<D> Objects<D> {
@@ -51,6 +58,15 @@ macro_rules! plainly {
     };
 }
 
+/// Forwards types that reject a string. The parser would quote all of it, so it is not told the type.
+macro_rules! strictly {
+    ($($method:ident)*) => {
+        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+            self.0.deserialize_any(Quoting(Below(visitor)))
+        })*
+    };
+}
+
 /// Forwards types that can contain objects.
 macro_rules! deeply {
     ($($method:ident)*) => {
@@ -64,13 +80,21 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Objects<D> {
     type Error = D::Error;
 
     plainly! {
-        deserialize_bool deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64
-        deserialize_i128 deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
-        deserialize_f32 deserialize_f64 deserialize_char deserialize_str deserialize_string deserialize_bytes
-        deserialize_byte_buf deserialize_unit deserialize_identifier deserialize_ignored_any
+        deserialize_i128 deserialize_u128 deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf
+        deserialize_ignored_any
     }
 
-    deeply! { deserialize_any deserialize_option deserialize_seq deserialize_map }
+    strictly! {
+        deserialize_bool deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_u8 deserialize_u16
+        deserialize_u32 deserialize_u64 deserialize_f32 deserialize_f64 deserialize_char deserialize_unit
+        deserialize_seq deserialize_map
+    }
+
+    deeply! { deserialize_any deserialize_option }
+
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        self.0.deserialize_identifier(Quoting(visitor))
+    }
 
     fn deserialize_unit_struct<V: Visitor<'de>>(
         self,
@@ -91,8 +115,8 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Objects<D> {
         self.0.deserialize_newtype_struct(name, Below(visitor))
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, D::Error> {
-        self.0.deserialize_tuple(len, Below(visitor))
+    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, D::Error> {
+        self.deserialize_seq(visitor)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -106,11 +130,11 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Objects<D> {
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        name: &'static str,
-        fields: &'static [&'static str],
+        _: &'static str,
+        _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.0.deserialize_struct(name, fields, Object(visitor))
+        self.0.deserialize_any(Quoting(Object(visitor)))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -211,6 +235,17 @@ impl<'de, T: DeserializeSeed<'de>> DeserializeSeed<'de> for Objects<T> {
     }
 }
 
+/// The name of a field or of a variant, which does not count as an item.
+struct Name<T>(T);
+
+impl<'de, T: DeserializeSeed<'de>> DeserializeSeed<'de> for Name<T> {
+    type Value = T::Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, inner: D) -> Result<T::Value, D::Error> {
+        self.0.deserialize(Objects(inner))
+    }
+}
+
 impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Objects<A> {
     type Error = A::Error;
 
@@ -227,7 +262,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Objects<A> {
     type Error = A::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
-        self.0.next_key_seed(seed)
+        self.0.next_key_seed(Name(seed))
     }
 
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, A::Error> {
@@ -244,7 +279,7 @@ impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for Objects<A> {
     type Variant = Objects<A::Variant>;
 
     fn variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<(T::Value, Self::Variant), A::Error> {
-        let (name, content) = self.0.variant_seed(seed)?;
+        let (name, content) = self.0.variant_seed(Name(seed))?;
         Ok((name, Objects(content)))
     }
 }

@@ -110,3 +110,23 @@ fn a_byte_order_mark_is_taken_and_other_encodings_are_named() {
         assert!(format!("{refusal:?}").contains("UTF-16"), "{refusal:?}");
     }
 }
+
+#[test]
+fn a_long_name_or_string_is_quoted_in_part() {
+    let long = "\u{7f}".repeat(1 << 20);
+    for body in [
+        r#"{"LONG":1}"#,
+        r#""LONG""#,
+        r#"{"operations":"LONG"}"#,
+        r#"{"operations":["LONG"]}"#,
+        r#"{"operations":[{"key":"a","ttl":"LONG"}]}"#,
+        r#"{"success":[{"LONG":1}]}"#,
+        r#"{"success":["LONG"]}"#,
+    ] {
+        let error = refused(&body.replace("LONG", &long)).to_string();
+        assert!(
+            error.len() < 1_500 && error.contains("..."),
+            "{body}: {error:.2000}"
+        );
+    }
+}

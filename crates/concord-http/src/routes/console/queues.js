@@ -1,7 +1,7 @@
 // The page for queues: their numbers, and the jobs and schedules of each one.
 
 import { ask, button, form, go, live, paged, say } from "./actions.js";
-import { Refused, get, post, segment, send } from "./api.js";
+import { Refused, get, post, segment, send, unless } from "./api.js";
 import { home } from "./caller.js";
 import { badge, card, code, facts, field, h, heading, href, linkButton, notice, row, table, tabs, visible } from "./dom.js";
 import { brief, duration, number, past, time } from "./format.js";
@@ -33,6 +33,32 @@ function actionsOf(name, { id, state }, next) {
   return button("Cancel job", cancel, { class: "small danger" });
 }
 
+/// Retries all dead jobs, a page at a time.
+async function retryAll(name) {
+  let [after, count] = [undefined, 0];
+  do {
+    const { jobs, next } = await get(pathOf(name, "dead"), { after });
+    for (const { id } of jobs) {
+      // Another client can be faster.
+      if (await unless(post("POST", `${pathOf(name, "dead", segment(id))}/retry`), "not_found")) count += 1;
+    }
+    after = next;
+  } while (after !== null);
+  say(["Dead jobs of ", code(name), ` that are waiting again: ${number(count)}.`]);
+  go(href("queues", { view: "waiting" }, name));
+}
+
+/// Returns the buttons for all jobs of a state.
+function actionsOfAll(name, state, count) {
+  const clear = async () => {
+    if (!(await ask([`Delete all ${state} jobs of `, code(name), "?"], `There are ${number(count)}. They will never run.`, "Delete all"))) return;
+    const { deleted } = await post("DELETE", `${pathOf(name, "jobs")}?state=${state}`);
+    say(["Deleted jobs of ", code(name), `: ${number(deleted)}.`]);
+    go(href("queues", { view: state }, name));
+  };
+  return row(state === "dead" && button("Retry all", () => retryAll(name)), button("Delete all", clear, { class: "danger" }));
+}
+
 async function showJob(root, name, id, signal) {
   const job = await get(pathOf(name, "jobs", segment(id)), {}, signal);
   const about = facts(["State", job.state], ["Attempts", number(job.attempts)], ["Due", time(job.due)], ["Last error", job.error && visible(job.error)], ["Failed", past(job.failed_at)]);
@@ -43,7 +69,7 @@ async function showJob(root, name, id, signal) {
 function showJobs(root, name, state, signal) {
   const cells = (job) => [
     h("a", { class: "key", href: href("queues", { job: job.id }, name) }, visible(job.id)), code(brief(job)), number(job.attempts),
-    visible(job.error ?? ""), state === "dead" ? past(job.failed_at) : time(job.due), row(actionsOf(name, job, href("queues", { view: state }, name))),
+    h("p", {}, visible(job.error ?? "")), state === "dead" ? past(job.failed_at) : time(job.due), row(actionsOf(name, job, href("queues", { view: state }, name))),
   ];
   const columns = [["Job", "roomy"], ["Value", "roomy"], ["Attempts", "number"], ["Error", "grow"], state === "dead" ? "Failed" : "Due", "Actions"];
   const list = h("section", { class: "card" });
@@ -100,6 +126,7 @@ async function showQueue(root, name, { view, job }, signal) {
   root.append(tabs(...views), find);
   if (job) return showJob(root, name, job, signal);
   if (shown === "schedules") return showSchedules(root, name, signal);
+  if (shown !== "running" && queue?.[shown] > 0) root.append(actionsOfAll(name, shown, queue[shown]));
   await showJobs(root, name, shown, signal);
   if (shown === "waiting") root.append(addForm(name));
 }

@@ -1,9 +1,9 @@
-//! Requests for the jobs of a queue: list, show and cancel.
+//! Requests for the jobs of a queue: list, show, cancel and clear.
 
 use concord_api::{Format, ValueBody};
 use concord_kv::interface::clients::{JobOutcome, JobStep};
 use concord_kv::jobs::{Enqueued, JobInfo, JobPage, JobState};
-use concord_kv::{Concord, Error, ErrorKind};
+use concord_kv::{Concord, Error, ErrorKind, Queue};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -57,7 +57,7 @@ impl<'a> From<&'a JobInfo> for JobBody<'a> {
 /// One page of jobs.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct JobsBody<'a> {
-    /// Up to 100 jobs. Waiting jobs without a delay come first, and then the others by their due times.
+    /// Up to 100 jobs. Waiting jobs are ordered by their due times.
     jobs: Vec<JobBody<'a>>,
     /// The value of `after` for the next page. Null after the last page.
     next: Option<&'a str>,
@@ -227,4 +227,54 @@ pub(crate) async fn cancel_job(
             "the reply is not that of a cancellation",
         )),
     }
+}
+
+/// The jobs to delete.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ClearParams {
+    /// `waiting` or `dead`. Default: both.
+    state: Option<String>,
+}
+
+/// The result of clearing a queue.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ClearedBody {
+    /// The number of deleted jobs.
+    deleted: u64,
+}
+
+impl ClearedBody {
+    /// Deletes the jobs of a state, or else the waiting and the dead ones.
+    ///
+    /// # Errors
+    ///
+    /// Those of `Queue::clear`.
+    pub async fn clear(queue: &Queue<()>, state: Option<&str>) -> Result<Self, Error> {
+        let deleted = match state {
+            Some(state) => queue.clear(&[job_state(state)?]).await?,
+            None => queue.clear(&[JobState::Waiting, JobState::Dead]).await?,
+        };
+        Ok(Self { deleted })
+    }
+
+    /// Returns the number of deleted jobs.
+    pub const fn deleted(&self) -> u64 {
+        self.deleted
+    }
+}
+
+/// Deletes the waiting and the dead jobs of a queue. Running jobs continue, and schedules stay.
+#[utoipa::path(
+    delete, path = "/api/v1/queues/{name}/jobs", tag = "queues",
+    params(("name" = String, Path, description = "The queue, percent-encoded"), ClearParams),
+    responses((status = 200, description = "The jobs are deleted", body = Success<ClearedBody>), WriteRefusals))]
+pub(crate) async fn clear_jobs(
+    app: App,
+    PathName(name): PathName,
+    Query(params, ..): Query<ClearParams>,
+    _: Bare,
+) -> ApiResult {
+    unversioned(ClearedBody::clear(&app.concord.queue(name), params.state.as_deref()).await?)
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use concord_api::{DurationBody, Format, ValueBody};
+use concord_core::ids::Revision;
 use concord_kv::interface::clients::{ClaimToken, ClaimedJob, CommitOptions, HostedOptions, HostedWorker};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -184,7 +185,7 @@ struct ClaimedBody<'a> {
     jobs: Vec<ClaimedJobBody<'a>>,
 }
 
-/// Claims due jobs, or waits for one. This does not renew the worker.
+/// Claims due jobs, or waits for one. This does not renew the worker, and gets no job while a renewal is overdue.
 #[utoipa::path(
     post, path = "/api/v1/queues/{name}/workers/{id}/claim", tag = "queues", params(WorkerParams),
     request_body(content = ClaimBody, description = "May be empty"),
@@ -210,6 +211,9 @@ pub(crate) async fn claim_jobs(
 pub(crate) struct RenewBody {
     /// All its claims. One that is missing here, and is older than the TTL, returns to the queue.
     claims: Vec<String>,
+    /// The `revision` of the last renewal that was answered before this list was made. No newer claim then returns to the
+    /// queue. Without it, a claim must be missing from all lists for half of the TTL.
+    revision: Option<u64>,
 }
 
 /// The claims that the worker no longer holds.
@@ -221,6 +225,8 @@ struct RenewedBody {
     cancelled: Vec<String>,
     /// The other claims that have ended, for example at their time limit.
     lost: Vec<String>,
+    /// The value for `revision` in the next renewal.
+    revision: u64,
 }
 
 /// Renews a worker. After `lease_not_found`, its jobs go to other workers: start a new one.
@@ -236,12 +242,13 @@ pub(crate) async fn renew_worker(
 ) -> ApiResult {
     let held = body.claims.iter().map(|claim| claim.parse::<ClaimToken>());
     let held = held.collect::<Result<_, _>>()?;
-    let renewal = worker.renew(held).await?;
+    let renewal = worker.renew_after(held, body.revision.map(Revision::new)).await?;
     let texts = |claims: &[ClaimToken]| claims.iter().map(ToString::to_string).collect();
     unversioned(RenewedBody {
         ttl_ms: whole_millis(renewal.ttl),
         cancelled: texts(&renewal.cancelled),
         lost: texts(&renewal.lost),
+        revision: renewal.revision.get(),
     })
 }
 
@@ -252,8 +259,7 @@ pub(crate) struct CompleteBody {
     /// The claim.
     claim: String,
     /// Further claims of this worker. Their jobs are completed too, or none is.
-    #[serde(default)]
-    also: Vec<String>,
+    also: Option<Vec<String>>,
     /// If one of these is false, the worker keeps the job.
     #[serde(default)]
     compare: Vec<CompareBody>,
@@ -287,6 +293,7 @@ pub(crate) async fn complete_job(
     let claims = body
         .also
         .iter()
+        .flatten()
         .chain([&body.claim])
         .map(|claim| claim.parse::<ClaimToken>());
     options.completes = Some((worker, claims.collect::<Result<_, _>>()?));

@@ -21,6 +21,8 @@ impl Visitor<'_> for Written {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Limit, E> {
+        // The error quotes the text.
+        let text = text.get(..text.floor_char_boundary(100)).unwrap_or_default();
         match text.parse() {
             // Reject a number in quotes, because it is probably a mistake.
             Ok(Limit::Unlimited) => Ok(Limit::Unlimited),
