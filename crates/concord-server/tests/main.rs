@@ -2,6 +2,7 @@
 //! the program `concord` are in `processes.rs`.
 
 mod api_suite;
+mod operations;
 #[expect(dead_code, reason = "only a few of these tests start the program")]
 mod process;
 mod released_names;

@@ -96,6 +96,7 @@ const PROMISED: &[&str] = &[
     "post /api/v1/queues/{name}/resume",
     "get /api/v1/queues/{name}/jobs",
     "post /api/v1/queues/{name}/jobs",
+    "delete /api/v1/queues/{name}/jobs",
     "get /api/v1/queues/{name}/jobs/{id}",
     "delete /api/v1/queues/{name}/jobs/{id}",
     "get /api/v1/queues/{name}/schedules",

@@ -3,6 +3,7 @@
 mod both_kinds;
 mod claims;
 mod commits;
+mod delivery;
 mod rights;
 
 use concord_kv::Concord;

@@ -65,6 +65,16 @@ async fn dead_jobs_are_listed_retried_and_deleted() {
     for (field, value) in expected.as_object().unwrap() {
         assert_eq!(&served["queues"][0][field], value, "{field}");
     }
+    let unconfirmed = run(node, &["queue", "clear", "mail/eu"]);
+    assert!(
+        stderr(&unconfirmed).contains("4 waiting and 0 dead jobs: add --yes"),
+        "{unconfirmed:?}"
+    );
+    assert_eq!(
+        ok(node, &["queue", "clear", "mail/eu", "--state", "dead", "--yes"]),
+        "deleted 0\n"
+    );
+    assert_eq!(ok(node, &["queue", "clear", "mail/eu", "--yes"]), "deleted 4\n");
 }
 
 #[tokio::test]

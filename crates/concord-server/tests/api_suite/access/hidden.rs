@@ -17,7 +17,7 @@ use self::store::{Origin, Probe, Store};
 #[test]
 fn every_operation_has_a_case() {
     let covered: BTreeSet<String> = Cases::read().all.iter().map(Case::operation).collect();
-    let operations = cases::operations();
+    let operations = crate::operations::operations();
     let differing: Vec<_> = operations.symmetric_difference(&covered).collect();
     assert!(
         differing.is_empty(),

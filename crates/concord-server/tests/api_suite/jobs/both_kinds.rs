@@ -156,12 +156,12 @@ async fn a_schedule_ticks_and_its_jobs_wait_during_a_pause() {
 }
 
 #[tokio::test]
-async fn the_jobs_of_a_lost_worker_run_one_at_a_time() {
+async fn the_jobs_of_a_lost_worker_run_in_groups_of_half_their_number() {
     let crash = async |scene: &Scene| {
-        for id in ["a", "b"] {
+        for id in ["a", "b", "d", "e"] {
             enqueue(&scene.api, json!({"id": id, "value": ["hang"]})).await;
         }
-        assert_eq!(Worker::start(&scene.api, 60).await.claim(2, 0).await.len(), 2);
+        assert_eq!(Worker::start(&scene.api, 60).await.claim(4, 0).await.len(), 4);
         let worker = scene.db.scan().prefix("@queue:q#worker#").await.unwrap();
         scene
             .db
@@ -170,17 +170,23 @@ async fn the_jobs_of_a_lost_worker_run_one_at_a_time() {
             .unwrap();
     };
     on_both_kinds(crash, async |scene| {
-        let first = eventually("a suspect", async || {
-            scene.runs.0.lock().unwrap().keys().next().cloned()
-        })
-        .await;
-        assert_eq!(scene.attempts(&first), [2]);
-        enqueue(&scene.api, json!({"id": "c", "value": [], "after": "200ms"})).await;
+        let started = async |count: usize| {
+            let suspects = async || {
+                let runs = scene.runs.0.lock().unwrap();
+                let ids: Vec<String> = runs.keys().filter(|id| *id != "c").cloned().collect();
+                (ids.len() >= count).then_some(ids)
+            };
+            eventually("the suspects", suspects).await
+        };
+        let first = started(2).await;
+        assert_eq!(scene.attempts(&first[0]), [2]);
+        enqueue(&scene.api, json!({"id": "c", "value": [], "after": "2s"})).await;
         scene.completed("c").await;
-        let other = if first == "a" { "b" } else { "a" };
-        assert_eq!(scene.job(other).await.unwrap().state, JobState::Waiting);
-        scene.db.queue::<Value>("q").cancel(&first).await.unwrap();
-        eventually("the other suspect", async || scene.attempts(other).pop()).await;
+        assert_eq!(started(2).await.len(), 2);
+        for id in &first {
+            scene.db.queue::<Value>("q").cancel(id).await.unwrap();
+        }
+        started(4).await;
     })
     .await;
 }

@@ -42,7 +42,15 @@ async fn a_lost_or_foreign_claim_writes_nothing_and_a_renewal_names_it() {
         "invalid_request"
     );
     assert!(!db.exists("n").await.unwrap().data);
-    let renewed = worker.post("renew", json!({"claims": claims})).await.unwrap();
+    let mut renewed = worker.post("renew", json!({"claims": claims})).await.unwrap();
+    assert!(
+        renewed
+            .as_object_mut()
+            .unwrap()
+            .remove("revision")
+            .unwrap()
+            .is_u64()
+    );
     assert_eq!(
         renewed,
         json!({"ttl_ms": 60_000, "cancelled": [claims[1]], "lost": [claims[2]]})

@@ -7,7 +7,7 @@ use super::{Worker, enqueue};
 use crate::api_suite::cluster::Cluster;
 use crate::workers::Api;
 
-async fn with_role(cluster: &Cluster, role: &str) -> Api {
+pub(super) async fn with_role(cluster: &Cluster, role: &str) -> Api {
     let token = cluster
         .node(0)
         .create_token()
@@ -41,6 +41,7 @@ async fn a_producer_and_a_tenant_reach_no_other_job() {
                 Value::Null,
             ),
             ("POST queues/q/workers".to_owned(), json!({})),
+            ("DELETE queues/q/jobs".to_owned(), Value::Null),
             (worker.request("claim"), json!({})),
             (worker.request("renew"), json!({"claims": []})),
             (worker.request("complete"), json!({"claim": claim})),

@@ -11,9 +11,10 @@ use concord_kv::interface::answer_call;
 use concord_server::{Concord, Error, ErrorKind, LeaseId};
 use tonic_prost::ProstCodec;
 
-use super::cases::{Case, calls};
+use super::cases::Case;
 use super::store::{LEASE, Origin, Probe, Store};
 use crate::api_suite::patience::PATIENCE;
+use crate::operations::calls;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Answer {
