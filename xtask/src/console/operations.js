@@ -100,6 +100,26 @@ step("adds, finds and cancels a job, pauses a queue, and deletes a schedule", as
   await see("This queue has no schedules");
 });
 
+step("retries all dead jobs, and clears a queue", async () => {
+  for (const id of ["a", "b", "c"]) {
+    const state = { format: 1, due: 0, attempts: 10, crashes: 0, error: "x".repeat(400), failed_at: Date.now(), limit_ms: null };
+    await api("PUT", keyPath(`@queue:wrong#job#${id}`), { value: 1 });
+    await api("PUT", keyPath(`@queue:wrong#dead#${id}`), { value: state });
+  }
+  await open("queues/wrong");
+  await see("xxx", "tbody tr");
+  const isOnScreen = (button) => button.getBoundingClientRect().right <= window.innerWidth;
+  assert(all("tbody button").every(isOnScreen), "a long word pushes the buttons off the screen");
+  await look("all-dead-jobs");
+  await press("Retry all");
+  await hear("waiting again: 3");
+  await see("Add a job");
+  await press("Delete all");
+  await agree("Delete all");
+  await hear("wrong: 3");
+  await see("This queue has no waiting jobs");
+});
+
 step("creates, verifies and deletes a backup, and shows the archive", async () => {
   await open("backups");
   await see("revision", ".facts");
