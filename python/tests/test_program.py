@@ -13,6 +13,7 @@ from processes import PATIENCE, background, frozen, is_running, kill_program, pr
 
 import concord_kv
 from concord_kv._transport import directory as directory_module
+from concord_kv._transport import program
 
 
 def test_processes_that_start_together_share_one_store(script):
@@ -121,6 +122,76 @@ def test_the_program_beside_the_interpreter_comes_first_and_can_be_too_old(db, t
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     with pytest.raises(concord_kv.OpenError, match="too old.*install"):
         db.get("key")
+
+
+def fake_program(folder):
+    folder.mkdir(parents=True)
+    (folder / "concord").touch(0o755)
+    return str(folder / "concord")
+
+
+@pytest.mark.parametrize(
+    ("packages", "scripts"),
+    [("lib/python3/site-packages", "bin"), ("target", "target/bin")],
+    ids=["pip install --user", "pip install --target"],
+)
+def test_the_program_of_the_installed_wheel_comes_before_all_others(tmp_path, monkeypatch, packages, scripts):
+    installed = fake_program(tmp_path / scripts)
+    wheel = tmp_path / packages / "concord_server-0.8.0.dist-info"
+    wheel.mkdir(parents=True)
+    (wheel / "RECORD").write_text(f"../../../bin/concord,sha256=x,1\n{wheel.name}/RECORD,,\n")
+    monkeypatch.syspath_prepend(tmp_path / packages)
+    assert program.find() == installed
+
+
+def test_under_uwsgi_the_program_comes_from_the_virtual_environment(tmp_path, monkeypatch):
+    fake_program(tmp_path / "system")
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "system/uwsgi"))
+    monkeypatch.setattr(sys, "prefix", str(tmp_path / "environment"))
+    installed = fake_program(tmp_path / "environment/bin")
+    assert program.find() == installed
+
+
+def test_a_failed_start_quotes_its_cause_although_sigchld_is_ignored(script, directory):
+    directory.mkdir()
+    (directory / "concord.toml").write_text("no_such_setting = 1")
+    code = f"""
+        try:
+            db.get("key")
+        except concord_kv.OpenError as error:
+            print("no_such_setting" in str(error))
+        os.remove({str(directory / "concord.toml")!r})
+        print(db.increment("runs"))
+    """
+    ignoring = "import signal\nsignal.signal(signal.SIGCHLD, signal.SIG_IGN)"
+    assert script(code, before=ignoring).result().split() == ["True", "1"]
+
+
+def test_the_program_does_not_inherit_a_blocked_sigterm(script, directory):
+    blocking = "import signal\nsignal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])"
+    starter = script('print(db.increment("runs"))\ninput()', before=blocking)
+    assert starter.line() == "1"
+    pid = program_of(directory)
+    os.kill(pid, signal.SIGTERM)
+    wait_for(lambda: not is_running(pid))
+
+
+def test_the_first_call_can_come_from_the_thread_pool_of_gevent(script):
+    code = 'print(gevent.get_hub().threadpool.apply(db.increment, ["runs"]))'
+    assert script(code, before="import gevent.monkey\ngevent.monkey.patch_all()").result() == "1"
+
+
+@pytest.mark.parametrize("has_old_store", [False, True])
+def test_a_tilde_means_the_home_directory_unless_such_a_folder_exists(tmp_path, monkeypatch, has_old_store):
+    monkeypatch.setenv("HOME", str(tmp_path / "user"))
+    monkeypatch.chdir(tmp_path)
+    expected = tmp_path / ("~" if has_old_store else "user") / "store"
+    if has_old_store:
+        expected.mkdir(parents=True)
+    with concord_kv.open("~/store", timeout=PATIENCE) as db:
+        db.put("key", 1)
+    assert is_running(program_of(expected))
+    kill_program(expected)
 
 
 @pytest.mark.parametrize("victim", ["server", "starter"])

@@ -16,6 +16,7 @@ _SOCKET = "http.sock"
 _ADDRESS_BYTES_MAX = 100
 _DESCRIPTORS = "/proc/self/fd"
 _START_POLL_SECONDS = 0.02
+_NOT_SERVED = (FileNotFoundError, NotADirectoryError, ConnectionRefusedError)
 
 
 class Directory:
@@ -26,7 +27,8 @@ class Directory:
     def __init__(self, path: str) -> None:
         if not path:
             raise ValueError("the path of the directory must not be empty")
-        self.name = os.path.realpath(path)
+        # Release 0.7.0 took `~` for the name of a folder. A store that it has created there stays in use.
+        self.name = os.path.realpath(path if os.path.isdir(path) else os.path.expanduser(path))
         # By process id, because a fork can copy a lock while it is held.
         self._starting: dict[int, threading.Lock] = {}
 
@@ -34,15 +36,23 @@ class Directory:
         """Starts the program if none serves. Of the callers of one handle, only one does that."""
         starting = self._starting.setdefault(os.getpid(), threading.Lock())
         while True:
-            with contextlib.suppress(FileNotFoundError, NotADirectoryError, ConnectionRefusedError):
+            with contextlib.suppress(*_NOT_SERVED):
                 return await self._connect(driver, timeouts)
             if starting.acquire(blocking=False):
                 try:
-                    await program.serve(self.name, driver, timeouts)
-                    return await self._connect(driver, timeouts)
+                    return await self._start_and_connect(driver, timeouts)
                 finally:
                     starting.release()
             await driver.sleep(min(_START_POLL_SECONDS, timeouts.next_wait()))
+
+    async def _start_and_connect(self, driver: Driver, timeouts: Timeouts) -> Connection:
+        failure = await program.serve(self.name, driver, timeouts)
+        try:
+            return await self._connect(driver, timeouts)
+        except _NOT_SERVED:
+            if failure:
+                raise failure from None
+            raise
 
     async def _connect(self, driver: Driver, timeouts: Timeouts) -> Connection:
         connection = Connection(driver, socket.socket(socket.AF_UNIX))
