@@ -91,7 +91,7 @@ def from_env() -> Concord:
 class Concord(BaseConcord):
     """A handle, which connects at its first use. Tasks, event loops and forked children can share it."""
 
-    def __aenter__(self) -> Concord:
+    async def __aenter__(self) -> Concord:
         return self
 
     async def __aexit__(self, *_: object) -> None:
