@@ -12,6 +12,8 @@ from relay import Relay
 
 import concord_kv
 
+pytest_plugins = ["pytester"]
+
 
 def pytest_configure():
     os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
@@ -52,6 +54,17 @@ def relay(node):
     with Relay(node) as started:
         yield started
         started.shutdown()
+
+
+@pytest.fixture
+def relayed(relay):
+    with concord_kv.connect(relay.url, timeout=PATIENCE) as handle:
+        yield handle
+
+
+@pytest.fixture
+def mail(db):
+    return db.queue("mail")
 
 
 @pytest.fixture

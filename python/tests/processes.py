@@ -1,5 +1,6 @@
 """Real processes for the tests: servers, the program on demand, and Python scripts."""
 
+import asyncio
 import contextlib
 import json
 import os
@@ -41,17 +42,29 @@ def background(function, *arguments):
     return future
 
 
+def finished(result):
+    """Gives the result of a call in either interface."""
+    return asyncio.run(result) if asyncio.iscoroutine(result) else result
+
+
+def outlast(db, seconds):
+    """Returns when the clock of the store has advanced, for a test that needs a TTL or a timeout to pass."""
+    db.put("clock", None, ttl=seconds)
+    wait_for(lambda: db.record("clock") is None)
+
+
 def in_parallel(count, function):
     futures = [background(function, number) for number in range(count)]
     return [future.result(PATIENCE) for future in futures]
 
 
 @contextlib.contextmanager
-def working(db):
+def working(db, **options):
+    """Runs the workers of either kind of handle, and gives the future of that."""
     stop = threading.Event()
-    run = background(db.run, stop)
+    run = background(lambda: finished(db.run(stop, **options)))
     try:
-        yield
+        yield run
     finally:
         stop.set()
         run.result(PATIENCE)

@@ -1,4 +1,4 @@
-"""A proxy before a node, which can lose or replace the answers to writes after the node has given them."""
+"""A proxy before a node. It can answer by itself, or lose and replace answers after the node has given them."""
 
 import contextlib
 import http.client
@@ -25,6 +25,10 @@ class Relay(http.server.ThreadingHTTPServer):
         self.faults = iter([])
         self.path_part = ""
         self.writes = []
+        # Gets the path and the body of each request. It can return a status with a body, instead of forwarding.
+        self.intercept = lambda path, body: None
+        # Is sent before each answer of the node.
+        self.interim = b""
         background(self.serve_forever, 0.02)
 
 
@@ -33,6 +37,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def forward(self):
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        if page := self.server.intercept(self.path, json.loads(body or "null")):
+            return self.answer(*page, revision="")
+        self.wfile.write(self.server.interim)
         with contextlib.closing(http.client.HTTPConnection(self.server.node.address)) as node:
             node.request(self.command, self.path.removeprefix("/below"), body, self.headers)
             answer = node.getresponse()
@@ -44,10 +51,12 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         if fault is LOSE:
             self.close_connection = True
             return
-        status, content = fault or passed
+        self.answer(*(fault or passed), revision=answer.getheader("x-concord-revision", ""))
+
+    def answer(self, status, content, revision):
         self.send_response_only(status)
         # As other proxies do, it changes the case of names and the framing.
-        self.send_header("X-Concord-Revision", answer.getheader("x-concord-revision", ""))
+        self.send_header("X-Concord-Revision", revision)
         self.send_header("Transfer-Encoding", "chunked")
         self.end_headers()
         self.wfile.write(b"%x\r\n%s\r\n0\r\n\r\n" % (len(content), content))

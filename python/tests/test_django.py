@@ -60,6 +60,12 @@ def test_a_negative_age_ends_the_session(session):
     assert SessionStore(session.session_key).load() == {}
 
 
+def test_a_session_can_outlast_the_longest_ttl(session):
+    session.set_expiry(1000 * 365 * 86400)
+    session.save()
+    assert SessionStore(session.session_key)["visits"] == 1
+
+
 def test_saving_does_not_revive_a_deleted_session(db, session):
     SessionStore(session.session_key).flush()
     for stale in [session, SessionStore(session.session_key)]:

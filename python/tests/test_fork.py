@@ -1,4 +1,6 @@
-"""A forked child has its own connections, and leaves alone what its parent holds. Also under gevent."""
+"""A forked child has its own connections, and leaves alone what its parent holds. Also with greenlets."""
+
+import textwrap
 
 import pytest
 from processes import wait_for
@@ -116,3 +118,24 @@ def test_greenlets_share_a_handle_and_wait_for_each_other(node, script):
         print(db.get("n"))
     """
     assert script(code, GEVENT).result() == "5"
+
+
+def test_eventlet_runs_calls_locks_and_workers(node, script):
+    code = f"""
+        import threading
+        db = concord_kv.connect({node.url.replace("127.0.0.1", "localhost")!r}, timeout=120)
+        stop = threading.Event()
+
+        @db.queue("mail").worker(ttl=120)
+        def count(job):
+            with db.lock("n", ttl=3600) as lock:
+                lock.put("n", n := db.get("n", 0) + 1)
+            if n == 5:
+                stop.set()
+
+        list(eventlet.GreenPool().imap(db.queue("mail").enqueue, range(5)))
+        db.run(stop)
+        print(db.get("n"), directory_db.increment("runs"))
+    """
+    worker = script("directory_db = db\n" + textwrap.dedent(code), "import eventlet\neventlet.monkey_patch()")
+    assert worker.result() == "5 1"

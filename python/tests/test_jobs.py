@@ -12,11 +12,6 @@ from processes import PATIENCE, background, frozen, kill_program, wait_for, work
 import concord_kv
 
 
-@pytest.fixture
-def mail(db):
-    return db.queue("mail")
-
-
 def test_a_job_is_found_replaced_and_cancelled_by_its_id(mail):
     due = datetime(2090, 1, 1, tzinfo=timezone.utc)
     assert mail.enqueue("first", id="a/b", at=due) == mail.enqueue("ignored", id="a/b") == "a/b"
@@ -54,9 +49,7 @@ def test_a_worker_claims_as_many_jobs_as_it_has_slots(db, mail):
         together.wait(PATIENCE)
 
 
-def test_exceptions_fail_wait_or_give_up(db, mail, caplog):
-    # pytest-xdist cannot pass on a log with a surrogate.
-    caplog.set_level("ERROR", "concord_kv")
+def test_exceptions_fail_wait_or_give_up(db, mail):
     errors = {
         "fails": [SystemExit(1), ValueError("no \udcff")],
         "gives up": [concord_kv.Wait(0.01), concord_kv.Wait(0), concord_kv.GiveUp("why")],
@@ -102,24 +95,6 @@ def test_a_cancelled_job_is_told_and_cannot_complete(db, mail):
             mail.enqueue(value)
             assert isinstance(outcomes.get(timeout=PATIENCE), concord_kv.Lost)
     assert db.get("sent") is None
-
-
-def test_a_thread_past_its_time_limit_keeps_its_slot_but_not_the_worker(db, mail):
-    jobs = []
-    end = threading.Event()
-
-    @mail.worker(concurrency=1, attempts=1, time_limit=0.3, ttl=6)
-    def send(job):
-        jobs.append(job)
-        end.wait()
-
-    first, second = mail.enqueue(1), mail.enqueue(2)
-    with working(db):
-        wait_for(lambda: jobs and mail.get(first).state == "dead")
-        with pytest.raises(concord_kv.Lost):
-            jobs[0].complete()
-        assert mail.get(second).state == "waiting"
-    end.set()
 
 
 WAITING_WORKER = """

@@ -4,6 +4,7 @@ import signal
 import time
 from datetime import timedelta
 
+import freezegun
 import pytest
 from processes import PATIENCE, background, frozen, in_parallel, kill_program, program_of, wait_for
 
@@ -155,3 +156,9 @@ def test_acquire_waits_for_its_permits(db):
     for _ in range(3):
         limiter.acquire(5)
     assert time.monotonic() - started > 0.5
+
+
+def test_a_wait_ends_although_the_time_is_frozen(db):
+    with db.lock("report", ttl=PATIENCE), freezegun.freeze_time("2020-01-01"), pytest.raises(concord_kv.Busy):
+        with db.lock("report", ttl=PATIENCE, wait=0.3):
+            pass

@@ -10,12 +10,6 @@ from relay import LOSE, rejection
 import concord_kv
 
 
-@pytest.fixture
-def relayed(relay):
-    with concord_kv.connect(relay.url, timeout=PATIENCE) as handle:
-        yield handle
-
-
 def test_each_write_gets_its_first_answer(relayed, relay):
     relay.faults = itertools.cycle([LOSE, None])
     mail = relayed.queue("mail")

@@ -30,7 +30,8 @@ from ._errors import (
     Unavailable,
     Wait,
 )
-from ._results import Decision, Event, JobInfo, Record, Records
+from ._names import escape_name
+from ._results import Decision, Enqueued, Event, JobInfo, QueueStatus, Record, Records, ScheduleInfo
 
 __all__ = [
     "Busy",
@@ -39,6 +40,7 @@ __all__ = [
     "ConditionFailed",
     "Decision",
     "Election",
+    "Enqueued",
     "Error",
     "Event",
     "GiveUp",
@@ -51,14 +53,17 @@ __all__ = [
     "OpenError",
     "OutcomeUnknown",
     "Queue",
+    "QueueStatus",
     "RateLimiter",
     "Record",
     "Records",
+    "ScheduleInfo",
     "Transaction",
     "Unavailable",
     "Wait",
     "Watch",
     "connect",
+    "escape_name",
     "from_env",
     "open",
 ]

@@ -2,27 +2,34 @@
 
 from __future__ import annotations
 
-import inspect
-from collections.abc import Callable, Iterable
-from typing import Any, TypeVar, cast, overload
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Generic, Literal, cast, overload
 
 from . import _settings
 from ._client import Client
 from ._drivers import T
 from ._drivers.threads import Threads, finish
-from ._operations import keys, limiters, locks, queues, transactions, watches, workers
-from ._operations.runner import StopEvent
-from ._results import Decision, Event, JobInfo, Record, Records
+from ._operations import keys as key_operations
+from ._operations import limiters, locks, queues, schedules, transactions, watches
+from ._operations.claimer import Rules
+from ._results import Decision, Enqueued, Event, JobInfo, QueueStatus, Record, Records, ScheduleInfo
 from ._settings import TIMEOUT_DEFAULT
-from ._shared import BaseConcord, BaseGuard, BaseJob, BaseQueue, BaseTransaction
+from ._shared import BaseConcord, BaseGuard, BaseJob, BaseQueue, BaseTransaction, WorkerDecorator
 from ._times import Duration, Time
 from ._transport.server import Certificates, Path
-
-Handler = TypeVar("Handler", bound=Callable[["Job"], object])
+from ._typing import V
+from ._workers import handlers
+from ._workers.runner import GRACE_DEFAULT
+from ._workers.stopping import StopEvent
 
 
 def open(directory: Path, *, timeout: Duration = TIMEOUT_DEFAULT) -> Concord:
-    """Returns a handle for the store in a directory. A call starts the program `concord` if none serves it."""
+    """Returns a handle for the store in a directory. A call starts the program `concord` if none serves it.
+
+    Args:
+        directory: It is created if it is missing. A leading `~` is the home directory.
+        timeout: How long each call may take, with all its retries.
+    """
     return Concord(Client(_settings.of_directory(directory, timeout), Threads()))
 
 
@@ -35,7 +42,16 @@ def connect(
     client_cert: Path | None = None,
     client_key: Path | None = None,
 ) -> Concord:
-    """Returns a handle for the servers of one cluster. The certificates are PEM files, for `https`."""
+    """Returns a handle for the servers of one cluster.
+
+    Args:
+        endpoints: The URLs of nodes or of a proxy, as a list or separated by commas.
+        token: For a cluster with authentication.
+        timeout: How long each call may take, with all its retries.
+        ca_cert: A PEM file with the authorities to trust for `https`, instead of those of the system.
+        client_cert: A PEM file with a certificate for the servers to check.
+        client_key: A PEM file with its key, unless `client_cert` has that too.
+    """
     certificates = Certificates(ca_cert, client_cert, client_key)
     return Concord(Client(_settings.of_servers(endpoints, token, timeout, certificates), Threads()))
 
@@ -60,11 +76,15 @@ class Concord(BaseConcord):
 
     def get(self, key: str, default: object = None) -> Any:
         """Returns the value, or `default` if the key is absent."""
-        return finish(keys.get(self._client, key, default))
+        return finish(key_operations.get(self._client, key, default))
+
+    def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
+        """Returns the values of those keys that exist, all at one revision."""
+        return finish(key_operations.get_many(self._client, keys))
 
     def record(self, key: str) -> Record | None:
         """Returns the value with its revision and its deadline."""
-        return finish(keys.record(self._client, key))
+        return finish(key_operations.record(self._client, key))
 
     def put(
         self,
@@ -76,26 +96,59 @@ class Concord(BaseConcord):
         absent: bool = False,
         present: bool = False,
     ) -> int:
-        """Stores JSON, text or bytes, and returns the revision. Without `ttl`, the key does not expire.
+        """Stores JSON, text or bytes, and returns the revision.
 
         It takes one condition, and raises `ConditionFailed` unless that holds.
+
+        Args:
+            ttl: The time after which the key expires. Without it, the key does not expire.
+            mod_revision: The condition that the last write of the key has this revision.
+            absent: The condition that the key does not exist.
+            present: The condition that it exists.
         """
-        return finish(keys.put(self._client, key, value, ttl, mod_revision, absent, present))
+        return finish(key_operations.put(self._client, key, value, ttl, mod_revision, absent, present))
+
+    def put_many(self, values: Mapping[str, object], *, ttl: Duration | None = None) -> int:
+        """Stores up to 10,000 keys in one write, all or none, and returns the revision.
+
+        Args:
+            ttl: The time after which each key expires. Without it, they do not expire.
+        """
+        return finish(key_operations.put_many(self._client, values, ttl))
 
     def delete(self, key: str, *, mod_revision: int | None = None) -> bool:
-        """Deletes a key, and returns whether it existed."""
-        return finish(keys.delete(self._client, key, mod_revision))
+        """Deletes a key, and returns whether it existed.
+
+        Args:
+            mod_revision: Raises `ConditionFailed` unless the last write of the key has this revision.
+        """
+        return finish(key_operations.delete(self._client, key, mod_revision))
 
     def increment(self, key: str, delta: int = 1, *, ttl: Duration | None = None) -> int:
-        """Adds to an integer, and returns the sum. `ttl` applies only if this creates the key."""
-        return finish(keys.increment(self._client, key, delta, ttl))
+        """Adds to an integer, or to 0 for an absent key, and returns the sum.
+
+        Args:
+            delta: The amount, which can be negative.
+            ttl: The time after which the key expires. It applies only if this call creates the key.
+        """
+        return finish(key_operations.increment(self._client, key, delta, ttl))
 
     def scan(self, prefix: str = "", limit: int | None = None) -> Records:
-        """Returns the records with a prefix, all at one revision."""
-        return finish(keys.scan(self._client, prefix, limit))
+        """Returns the records with a prefix, all at one revision.
+
+        Args:
+            prefix: The start of their keys.
+            limit: The most records to return. Without it, all are read into memory.
+        """
+        return finish(key_operations.scan(self._client, prefix, limit))
 
     def watch(self, prefix: str = "", after: int | None = None) -> Watch:
-        """Follows the changes after a revision, or those from the start of the `with` block on."""
+        """Follows the changes of keys.
+
+        Args:
+            prefix: The start of the keys.
+            after: The revision after which it begins. Without it, it begins at the start of the `with` block.
+        """
         return Watch(watches.Watcher(self._client, prefix, after))
 
     def transaction(self, function: Callable[[Transaction], T]) -> T:
@@ -104,24 +157,60 @@ class Concord(BaseConcord):
         return cast(T, result)
 
     def lock(self, name: str, *, ttl: Duration = 10, wait: Duration | None = None) -> Lock:
-        """Holds a lock in a `with` block. Raises `Busy` after `wait`. A crash frees the lock after `ttl`."""
+        """Holds a lock in a `with` block.
+
+        Args:
+            ttl: How long after a crash the lock is free. It is renewed meanwhile.
+            wait: The time after which it raises `Busy`. `None` waits without limit, and 0 not at all.
+        """
         return Lock(locks.lock(self._client, name, ttl, wait))
 
     def election(self, name: str) -> Election:
         """Returns the election of this name."""
         return Election(self._client, name)
 
-    def rate_limiter(self, name: str, rate: int, per: Duration = 1, burst: int | None = None) -> RateLimiter:
-        """Returns a token bucket that gains `rate` permits in the time `per`, and holds up to `burst`."""
-        return RateLimiter(limiters.Limiter(self._client, name, rate, per, burst))
+    def rate_limiter(
+        self, name: str, rate: int, per: Duration = 1, burst: int | None = None, *, stagger: bool = False
+    ) -> RateLimiter:
+        """Returns a token bucket.
 
-    def queue(self, name: str) -> Queue:
-        """Returns the queue of this name. It needs no setup."""
+        Args:
+            rate: The permits that it gains in the time `per`.
+            per: That time.
+            burst: The most permits that it holds. The default is `rate`.
+            stagger: Whether each denial gets a `retry_after` of its own, one permit later than the last. Jobs that wait
+                for that long do not all wake together. It needs servers of release 0.8.
+        """
+        return RateLimiter(limiters.Limiter(self._client, name, rate, per, burst, stagger))
+
+    def queue(self, name: str) -> Queue[Any]:
+        """Returns the queue of this name. It needs no setup. Annotate it as `Queue[T]` to type its values."""
         return Queue(self._client, self._runner, name)
 
-    def run(self, until: StopEvent | None = None) -> None:
-        """Runs the workers until the event is set, or without one until SIGTERM or SIGINT. Running jobs finish."""
-        finish(self._runner.run(until))
+    def queues(self, prefix: str = "") -> list[QueueStatus]:
+        """Returns the numbers of the first 1,000 queues that have a job, a worker, a schedule or a pause.
+
+        Args:
+            prefix: The start of their names. `ID#` selects the queues of a tenant.
+        """
+        return finish(queues.statuses(self._client, prefix))
+
+    def run(self, until: StopEvent | None = None, *, grace: Duration | None = GRACE_DEFAULT) -> None:
+        """Runs the workers that are registered. It waits through outages, and raises any error that ends a worker.
+
+        Args:
+            until: An event that stops the workers. Without it, SIGTERM and SIGINT do.
+            grace: How long running jobs then have to finish. The rest return to the queue, and their attempts do not
+                count. `None` waits until their time limits.
+        """
+        finish(self._runner.run(until, grace))
+
+    def run_until_idle(self) -> int:
+        """Runs the due jobs of all workers one after another in this thread, until none is due. For tests.
+
+        Returns the number of attempts. If a job raises anything but `Wait`, its attempt fails, and this raises it.
+        """
+        return finish(self._runner.run_until_idle())
 
 
 class Watch:
@@ -159,13 +248,18 @@ class Transaction(BaseTransaction):
         return finish(self._attempt.get(key, default))
 
     def scan(self, prefix: str = "", limit: int | None = None) -> Records:
-        """Returns the records with a prefix. Any change among them is a conflict, also a new or deleted one."""
+        """Returns the records with a prefix. Any change among them is a conflict, also a new or deleted one.
+
+        Args:
+            prefix: The start of their keys.
+            limit: The most records to return. Changes after the last one are then no conflict.
+        """
         return finish(self._attempt.scan(prefix, limit))
 
     def enqueue(
         self,
-        queue: Queue,
-        value: object,
+        queue: Queue[V],
+        value: V,
         *,
         after: Duration | None = None,
         at: Time | None = None,
@@ -173,7 +267,26 @@ class Transaction(BaseTransaction):
         replace: bool = False,
     ) -> str:
         """Adds a job with the commit, and returns its id. The options are those of `Queue.enqueue`."""
-        return self._enqueue(queue, queues.job_fields(value, after, at, id, replace))
+        job = queues.job_fields(value, after, at, id, replace)
+        return finish(self._attempt.jobs().enqueue(self._name_of(queue), job))
+
+    def submit(
+        self,
+        queue: Queue[V],
+        value: V,
+        *,
+        after: Duration | None = None,
+        at: Time | None = None,
+        id: str | None = None,
+        replace: bool = False,
+    ) -> Enqueued:
+        """Does what `enqueue` does, and reads what the commit will do. The options are those of `Queue.submit`."""
+        job = queues.job_fields(value, after, at, id, replace)
+        return finish(self._attempt.jobs().submit(self._attempt, self._name_of(queue), job))
+
+    def cancel(self, queue: Queue[Any], id: str) -> bool:
+        """Deletes a job in any state with the commit, and returns whether it exists."""
+        return finish(self._attempt.jobs().cancel(self._attempt, self._name_of(queue), id))
 
 
 def _with_transaction(function: Callable[[Transaction], object]) -> transactions.Function:
@@ -198,7 +311,7 @@ class Guard(BaseGuard):
     """A held lock or leadership. Its writes are fenced: after the loss they raise `Lost`, and write nothing."""
 
     def put(self, key: str, value: object, *, ttl: Duration | None = None) -> int:
-        """Stores a value as `Concord.put` does, and returns the revision."""
+        """Stores a value, and returns the revision. The options are those of `Concord.put`."""
         return finish(self._holder.put(key, value, ttl))
 
     def transaction(self, function: Callable[[Transaction], T]) -> T:
@@ -230,52 +343,157 @@ class RateLimiter:
         self._limiter = limiter
 
     def try_acquire(self, permits: int = 1) -> Decision:
-        """Takes the permits if the bucket has them."""
+        """Takes permits if the bucket has them. Once an outage is known, it raises `Unavailable` quickly.
+
+        Args:
+            permits: How many to take, all or none.
+        """
         return finish(self._limiter.try_acquire(permits))
 
     def acquire(self, permits: int = 1) -> None:
-        """Waits for the permits, and takes them."""
+        """Waits for the permits, and takes them.
+
+        Args:
+            permits: How many to take, up to the `burst`.
+        """
         finish(self._limiter.acquire(permits))
 
 
-class Queue(BaseQueue):
-    """Jobs that run at least once, on workers in any process and language."""
+class Queue(BaseQueue, Generic[V]):
+    """Jobs that run at least once, on workers in any process and language.
+
+    `Queue[T]` tells a type checker the type of their values, such as a `TypedDict`. Nothing checks it at run time.
+    """
 
     def enqueue(
         self,
-        value: object,
+        value: V,
         *,
         after: Duration | None = None,
         at: Time | None = None,
         id: str | None = None,
         replace: bool = False,
     ) -> str:
-        """Adds a job, and returns its id. While a job has that `id`, none is added. `replace` changes a waiting one."""
+        """Adds a job, and returns its id. `submit` also tells whether the job was dropped.
+
+        Args:
+            after: The delay until the job is due. A negative one counts as 0.
+            at: The time at which it is due, instead of `after`. A `datetime` needs a time zone.
+            id: Its id, of 1 to 255 bytes. While a waiting, running or dead job has this id, the new one is dropped.
+            replace: Whether it replaces a waiting job with this `id`. A running or dead job stays.
+        """
         return finish(queues.enqueue(self._client, self.name, queues.job_fields(value, after, at, id, replace)))
 
-    def get(self, id: str) -> JobInfo | None:
+    def submit(
+        self,
+        value: V,
+        *,
+        after: Duration | None = None,
+        at: Time | None = None,
+        id: str | None = None,
+        replace: bool = False,
+    ) -> Enqueued:
+        """Does what `enqueue` does, and returns whether the job was added, has replaced another one, or was dropped.
+
+        Args:
+            after: The delay until the job is due. A negative one counts as 0.
+            at: The time at which it is due, instead of `after`. A `datetime` needs a time zone.
+            id: Its id, of 1 to 255 bytes. While a waiting, running or dead job has this id, the new one is dropped.
+            replace: Whether it replaces a waiting job with this `id`. A running or dead job stays.
+        """
+        return finish(queues.submit(self._client, self.name, queues.job_fields(value, after, at, id, replace)))
+
+    def enqueue_many(
+        self,
+        values: Iterable[V],
+        *,
+        after: Duration | None = None,
+        at: Time | None = None,
+        ids: Iterable[str] | None = None,
+        replace: bool = False,
+    ) -> list[Enqueued]:
+        """Adds up to 3,333 jobs in one write, all or none. Returns the outcome of each, as `submit` does.
+
+        Args:
+            after: The delay until all of them are due.
+            at: The time at which they are due, instead of `after`.
+            ids: One id for each value. The limit is then 1,999 jobs, and lower with `replace`.
+            replace: Whether each replaces a waiting job with its id.
+        """
+        return finish(queues.enqueue_many(self._client, self.name, values, after, at, ids, replace))
+
+    def get(self, id: str) -> JobInfo[V] | None:
         """Returns a job, or `None` if it is complete or cancelled."""
         return finish(queues.get(self._client, self.name, id))
+
+    def jobs(
+        self, state: Literal["waiting", "running", "dead"] = "waiting", limit: int | None = None
+    ) -> list[JobInfo[V]]:
+        """Lists jobs. It reads 100 at a time, so a job that moves meanwhile can be missing, or appear twice.
+
+        Args:
+            state: The state of the jobs.
+            limit: The most jobs to return. Without it, all are read into memory.
+        """
+        return finish(queues.jobs(self._client, self.name, state, limit))
+
+    def status(self) -> QueueStatus:
+        """Counts the jobs, workers and schedules. An unused queue has none."""
+        return finish(queues.status(self._client, self.name))
 
     def cancel(self, id: str) -> None:
         """Deletes a job in any state, or raises `NotFound`. A running job can no longer complete."""
         finish(queues.cancel(self._client, self.name, id))
 
+    def retry(self, id: str) -> None:
+        """Makes a dead job due at once, with all of its attempts. Raises `NotFound` for any other job."""
+        finish(queues.retry(self._client, self.name, id))
+
+    def clear(self, state: Literal["waiting", "dead"] | None = None) -> int:
+        """Deletes the waiting and the dead jobs, and returns their number. Running jobs continue, and schedules stay.
+
+        Args:
+            state: Deletes only the jobs in this state.
+        """
+        return finish(queues.clear(self._client, self.name, state))
+
+    def pause(self) -> bool:
+        """Keeps all workers from starting jobs. Returns false if that was so. Raises `NotFound` for an unused queue."""
+        return finish(queues.set_paused(self._client, self.name, True))
+
+    def resume(self) -> bool:
+        """Ends a pause. Returns false if there was none."""
+        return finish(queues.set_paused(self._client, self.name, False))
+
     def ensure_schedule(
         self,
         name: str,
-        value: object,
+        value: V,
         *,
         every: Duration | None = None,
         cron: str | None = None,
         zone: str | None = None,
+        skip_overlaps: bool | None = None,
     ) -> None:
-        """Creates or updates a schedule, which enqueues a JSON value at each tick. `cron` is in UTC, or in `zone`."""
-        finish(queues.ensure_schedule(self._client, self.name, name, value, every, cron, zone))
+        """Creates or updates a schedule, which enqueues a JSON value at each tick while the queue has a worker.
+
+        Args:
+            every: The interval, of at least 0.1 seconds. It ticks at the multiples since 1970.
+            cron: An expression of crontab, instead of `every`.
+            zone: The time zone of `cron`, such as "Europe/Berlin". The default is UTC.
+            skip_overlaps: Whether a tick adds no job while the last one is waiting or running. `None` keeps what the
+                schedule has, which is false for a new one.
+        """
+        schedule = schedules.fields(value, every, cron, zone)
+        finish(schedules.ensure(self._client, self.name, name, schedule, skip_overlaps))
+
+    def schedules(self) -> list[ScheduleInfo]:
+        """Lists the schedules, in the order of their names."""
+        return finish(schedules.list_all(self._client, self.name))
 
     def delete_schedule(self, name: str) -> None:
         """Deletes a schedule, or raises `NotFound`. Its jobs stay."""
-        finish(queues.delete_schedule(self._client, self.name, name))
+        finish(schedules.delete(self._client, self.name, name))
 
     def worker(
         self,
@@ -285,20 +503,29 @@ class Queue(BaseQueue):
         backoff: tuple[Duration, Duration] = (5, 3600),
         time_limit: Duration = 600,
         ttl: Duration = 10,
-    ) -> Callable[[Handler], Handler]:
-        """Registers a function that `Concord.run` calls for each job. An exception fails the attempt."""
-        options = workers.Options(self.name, concurrency, attempts, backoff, time_limit, ttl)
+        stuck_max: int | None = None,
+    ) -> WorkerDecorator[Job[V]]:
+        """Registers a function that `Concord.run` calls for each job. An exception fails the attempt.
 
-        def register(handler: Handler) -> Handler:
-            if inspect.iscoroutinefunction(handler):
-                raise TypeError("an `async def` function needs a handle of concord_kv.aio")
-            self._runner.add(options, lambda claim: handler(Job(claim)))
+        Args:
+            concurrency: How many jobs run at a time.
+            attempts: The attempts after which a job is dead, 1 to 100.
+            backoff: The pause after the first failure, and the longest pause. It doubles with each attempt.
+            time_limit: The time after which an attempt has failed, and another job gets its slot.
+            ttl: How long after a crash other workers take over the jobs.
+            stuck_max: How many functions may still be running after their time limit. With more, `run` fails. The
+                default is twice the `concurrency`, and at least 16.
+        """
+        options = handlers.options(Rules(self.name, attempts, backoff, time_limit, ttl), concurrency, stuck_max)
+
+        def register(handler: Any) -> Any:
+            self._runner.handlers.append((options, handlers.Blocking(handler, Job)))
             return handler
 
         return register
 
 
-class Job(BaseJob):
+class Job(BaseJob[V]):
     """One attempt of a job, with its `id`, its `value`, the number `attempt` from 1, and the time `due`."""
 
     @overload
@@ -308,5 +535,9 @@ class Job(BaseJob):
     def complete(self, function: Callable[[Transaction], T]) -> T: ...
 
     def complete(self, function: Callable[[Transaction], object] | None = None) -> Any:
-        """Completes the job together with the writes of a transaction, which so apply once. Can raise `Lost`."""
+        """Completes the job now. It waits through an outage until the time limit, and can raise `Lost`.
+
+        Args:
+            function: A transaction whose writes commit with the completion, and so apply once.
+        """
         return finish(self._claim.complete(None if function is None else _with_transaction(function)))

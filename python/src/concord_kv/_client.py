@@ -2,34 +2,48 @@
 
 import os
 import weakref
+from collections.abc import Iterable
 
 from ._drivers import Driver, Operation
 from ._settings import Settings
 from ._transport.call import Call
 from ._transport.messages import Request
-from ._transport.pool import Pool
+from ._transport.pool import Held, Pool
 from ._transport.scope import Scope
+from ._transport.write_ids import READ_POSITION
 from ._values import Fields
+
+# An exception that is under way, such as Ctrl-C, waits at most this long for a release.
+HURRIED_SECONDS = 2
 
 
 class Client:
-    def __init__(self, settings: Settings, driver: Driver) -> None:
-        self.settings = settings
+    def __init__(self, settings: Settings, driver: Driver, *, fails_fast: bool = False) -> None:
         self.driver = driver
-        self._pool = Pool(driver, settings.endpoints)
+        self._fails_fast = fails_fast
+        self.use(settings)
         _clients.add(weakref.ref(self, _clients.discard))
+
+    def use(self, settings: Settings) -> None:
+        """Sends all further calls to this store."""
+        self.settings = settings
+        self._pool = Pool(self.driver, settings.endpoints)
 
     def pool(self) -> Pool:
         """Compares the process id, because a server such as uWSGI forks without Python's hooks."""
         pool = self._pool
         if pool.pid != os.getpid():
-            self._pool = Pool(self.driver, self.settings.endpoints)
-            self._pool.is_closed = pool.is_closed
+            self.use(self.settings)
+            self._pool.is_closing = self._pool.is_closed = pool.is_closing
+            self._pool.has_answered = pool.has_answered
             pool.close_idle()
         return self._pool
 
-    def call(self, request: Request, scope: Scope | None = None) -> Call:
-        return Call(self.pool(), request, request.timeout or self.settings.timeout, scope)
+    def call(self, request: Request, scope: Scope | None = None, driver: Driver | None = None) -> Call:
+        """With another driver than that of the handle, the request must be urgent."""
+        if self._fails_fast:
+            request.fails_fast = True
+        return Call(self.pool(), driver or self.driver, request, request.timeout or self.settings.timeout, scope)
 
     def send(self, request: Request, scope: Scope | None = None) -> Operation[Fields]:
         return self.call(request, scope).run()
@@ -40,11 +54,36 @@ class Client:
     def write(self, method: str, path: str, body: Fields | None = None) -> Operation[Fields]:
         return self.call(Request(method, path, body, is_write=True)).run()
 
+    async def reserve_write_id(self) -> str:
+        """Returns the id for a write that follows soon."""
+        write_ids = self.pool().write_ids
+        if write_ids.needs_position():
+            write_ids.note_position(await self.read(READ_POSITION.path))
+        return write_ids.next()
+
+    async def release(self, leases: Iterable[Held], timeout: float | None = None) -> bool:
+        """Ends leases, even if the caller is cancelled. Returns false if one of them held nothing any more."""
+        ended = [lease for lease in leases if lease.end()]
+        if not ended:
+            return False
+        return await self.driver.shield(self._revoke(ended, timeout))
+
     async def close(self) -> None:
         pool = self.pool()
+        pool.is_closing = True
+        ended = [lease for lease in pool.leases.copy() if lease.end()]
+        if ended:
+            await self.driver.shield(self._revoke_and_close(ended, pool))
+        else:
+            pool.close()
+
+    async def _revoke(self, leases: list[Held], timeout: float | None) -> bool:
+        timeout = timeout or min(self.settings.timeout, HURRIED_SECONDS)
+        return all([await lease.revoke(self.driver, timeout) for lease in leases])
+
+    async def _revoke_and_close(self, leases: list[Held], pool: Pool) -> None:
         try:
-            for release in pool.releases.copy():
-                await release()
+            await self._revoke(leases, None)
         finally:
             pool.close()
 
@@ -52,11 +91,14 @@ class Client:
 _clients: set[weakref.ref[Client]] = set()
 
 
+def all_clients() -> list[Client]:
+    return [client for reference in _clients.copy() if (client := reference())]
+
+
 def _drop_inherited_connections() -> None:
     """A child that never uses a handle must not keep the program running."""
-    for reference in _clients.copy():
-        if client := reference():
-            client.pool()
+    for client in all_clients():
+        client.pool()
 
 
 os.register_at_fork(after_in_child=_drop_inherited_connections)

@@ -62,18 +62,24 @@ class Lost(ConditionFailed):
 
 
 class Wait(Exception):
-    """Raise this in a job to run it again after a pause. The attempt does not count."""
+    """Raise this in a job to run it again after a pause. The attempt does not count.
+
+    Args:
+        after: The pause. A negative one, as from `deadline - now`, counts as 0.
+    """
 
     def __init__(self, after: Duration) -> None:
         super().__init__(after)
-        self.after = seconds(after)
-        if self.after < 0:
-            raise ValueError("the pause must not be negative")
+        self.after = max(seconds(after), 0)
 
 
 class GiveUp(Exception):
     """Raise this in a job to make it a dead job at once, with this text as its error."""
 
+
+# Tracebacks show the names that programs import.
+for _public in (Error, *Error.__subclasses__(), *ConditionFailed.__subclasses__(), Wait, GiveUp):
+    _public.__module__ = "concord_kv"
 
 _CLASSES: dict[str, type[Error]] = {
     "not_found": NotFound,
@@ -83,14 +89,39 @@ _CLASSES: dict[str, type[Error]] = {
 }
 
 
+def outdated(message: str, details: dict[str, Any] | None = None) -> Error:
+    """Returns the error for a node that is too old for a request. Another node may serve it."""
+    return Error("unsupported", message, {**(details or {}), "outdated": True})
+
+
+def is_outdated(failure: Exception) -> bool:
+    return isinstance(failure, Error) and "outdated" in failure.details
+
+
+def is_throttled(failure: Exception) -> bool:
+    """Whether the server is in order, and asks for fewer requests."""
+    return isinstance(failure, Error) and failure.code in ("overloaded", "rate_limited")
+
+
+def is_forgotten(failure: Exception) -> bool:
+    """Whether the write id is too old for the store, so that no retry with it can succeed."""
+    return isinstance(failure, Error) and failure.details.get("reason") == "forgotten"
+
+
+def retry_after(failure: Exception) -> float:
+    """Returns the pause for which the server has asked, in seconds."""
+    return float(failure.details.get("retry_after_ms", 0)) / 1000 if isinstance(failure, Error) else 0
+
+
 def from_server(code: str, message: str, details: dict[str, Any]) -> Error:
     """Returns the exception for an error of the HTTP API."""
     if details.get("may_have_written"):
         return OutcomeUnknown(code, message, details)
     if details.get("retryable") or code == "storage_failed":
         return Unavailable(code, message, details)
-    if code == "not_found" and "route" in details:
-        return Error("unsupported", f"{message}; check the endpoint's path, or upgrade the server", details)
+    # Release 0.6 names an unknown route only as `path`.
+    if code == "not_found" and ("route" in details or "path" in details):
+        return outdated(f"{message}; check the endpoint's path, or upgrade the server", details)
     if code == "condition_failed" and "claim" in details:
         return Lost(code, message, details)
     return _CLASSES.get(code, Error)(code, message, details)

@@ -2,7 +2,9 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Generic, Literal
+
+from ._typing import V
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +47,62 @@ class Decision:
 
 
 @dataclass(frozen=True, slots=True)
-class JobInfo:
-    """A job in its queue. `error` is that of the last failed attempt."""
+class JobInfo(Generic[V]):
+    """A job in its queue. `error` and `failed_at` are those of the last failed attempt."""
 
     id: str
     state: Literal["waiting", "running", "dead"]
-    value: Any = field(repr=False)
+    value: V = field(repr=False)
     attempts: int
     due: float
     error: str | None
+    failed_at: float | None = field(default=None, kw_only=True, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Enqueued:
+    """What has become of a new job: it was added, has replaced a waiting one with its id, or was dropped."""
+
+    id: str
+    is_new: bool
+    is_replaced: bool
+
+    @property
+    def is_dropped(self) -> bool:
+        """Whether the queue has kept another job with this id. That one may be running or dead."""
+        return not (self.is_new or self.is_replaced)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueueStatus:
+    """The numbers of a queue, at one revision.
+
+    Attributes:
+        waiting: The sum of `due` and `delayed`.
+        due: The jobs that a worker may claim.
+        delayed: The jobs that are due later, also between two attempts.
+        overdue_schedules: The schedules whose ticks are more than a minute late.
+        oldest_due: For how many seconds the oldest due job has been due.
+    """
+
+    name: str
+    waiting: int = 0
+    due: int = 0
+    delayed: int = 0
+    running: int = 0
+    dead: int = 0
+    workers: int = 0
+    schedules: int = 0
+    overdue_schedules: int = 0
+    oldest_due: float = 0
+    is_paused: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleInfo:
+    """A schedule. `rule` is text for people, and `next` the time of its next tick. A minute later, it is overdue."""
+
+    name: str
+    rule: str | None
+    next: float
+    is_overdue: bool

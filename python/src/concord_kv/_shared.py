@@ -1,14 +1,28 @@
 """The parts of the public classes that do not wait, and so are the same with and without asyncio."""
 
-from typing import Any
+from collections.abc import Callable
+from typing import Concatenate, Generic, ParamSpec, Protocol, TypeVar
 
 from ._client import Client
 from ._operations.claims import Claim
 from ._operations.locks import Holder
-from ._operations.runner import Runner
 from ._operations.transactions import Attempt
 from ._times import Duration
-from ._values import Fields, text
+from ._typing import V
+from ._values import text
+from ._workers.runner import Runner
+
+_Job = TypeVar("_Job")
+_Others = ParamSpec("_Others")
+_Result = TypeVar("_Result")
+
+
+class WorkerDecorator(Protocol[_Job]):
+    """Registers a function that takes a job, and returns that function."""
+
+    def __call__(
+        self, handler: Callable[Concatenate[_Job, _Others], _Result]
+    ) -> Callable[Concatenate[_Job, _Others], _Result]: ...
 
 
 class BaseConcord:
@@ -38,7 +52,11 @@ class BaseTransaction:
         self._attempt = attempt
 
     def put(self, key: str, value: object, *, ttl: Duration | None = None) -> None:
-        """Writes a value. Without `ttl`, the key keeps its deadline."""
+        """Writes a value.
+
+        Args:
+            ttl: The time after which the key expires. Without it, the key keeps its deadline.
+        """
         self._attempt.writes().put(key, value, ttl)
 
     def add(self, key: str, delta: int) -> None:
@@ -49,12 +67,12 @@ class BaseTransaction:
         """Deletes a key, if it exists."""
         self._attempt.writes().delete(key)
 
-    def _enqueue(self, queue: BaseQueue, job: Fields) -> str:
+    def _name_of(self, queue: BaseQueue) -> str:
         if not isinstance(queue, BaseQueue):
             raise TypeError(f"the queue must come from db.queue(name), and not be a {type(queue).__name__}")
         if not queue._client.settings.shares_endpoint(self._attempt.client.settings):
             raise ValueError("the queue belongs to another store than the transaction")
-        return self._attempt.enqueue(queue.name, job)
+        return queue.name
 
 
 class BaseGuard:
@@ -74,10 +92,10 @@ class BaseGuard:
         return self._holder.is_held()
 
 
-class BaseJob:
+class BaseJob(Generic[V]):
     def __init__(self, claim: Claim) -> None:
         self.id: str = claim.id
-        self.value: Any = claim.value
+        self.value: V = claim.value
         self.attempt: int = claim.attempt
         self.due: float = claim.due
         self._claim = claim

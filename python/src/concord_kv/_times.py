@@ -7,12 +7,16 @@ from datetime import datetime, timedelta
 Duration = float | timedelta
 Time = float | datetime
 
-_LEASE_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+_STEADY_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
-def lease_clock() -> float:
-    """Reads a steady clock that also runs while the machine is suspended, as leases on other machines do."""
-    return time.clock_gettime(_LEASE_CLOCK)
+def steady_clock() -> float:
+    """Reads the clock for all timeouts and leases.
+
+    It also runs while the machine is suspended, as leases on other machines do. Unlike `time.monotonic`, libraries that
+    freeze the time of a test leave it alone.
+    """
+    return time.clock_gettime(_STEADY_CLOCK)
 
 
 def seconds(duration: Duration) -> float:
@@ -20,7 +24,8 @@ def seconds(duration: Duration) -> float:
         return duration.total_seconds()
     if isinstance(duration, bool) or not isinstance(duration, int | float):
         raise TypeError(f"a duration is seconds or a timedelta, not {type(duration).__name__}")
-    if not math.isfinite(duration):
+    # The second test is for a number that is too large as milliseconds.
+    if not math.isfinite(duration) or not math.isfinite(duration * 1000.0):
         raise ValueError("a duration must be finite")
     return duration
 
@@ -29,6 +34,11 @@ def encode_duration(duration: Duration) -> str:
     """Rounds up to milliseconds, so that a short duration does not become zero."""
     milliseconds = round(seconds(duration) * 1000, 6)
     return f"{math.ceil(milliseconds)}ms"
+
+
+def encode_delay(delay: Duration) -> str:
+    """A negative delay, as from `deadline - now`, has already passed."""
+    return encode_duration(max(seconds(delay), 0))
 
 
 def encode_time(at: Time) -> int:

@@ -2,9 +2,13 @@
 
 import base64
 import math
-from typing import Any
+from collections.abc import Iterable, Mapping
+from typing import Any, TypeVar
+
+from ._errors import Error
 
 Fields = dict[str, Any]
+_Item = TypeVar("_Item")
 
 
 def encode_value(value: object) -> Fields:
@@ -53,6 +57,18 @@ def text(value: object, what: str) -> str:
     if not isinstance(value, str):
         raise TypeError(f"{what} must be a str, not {type(value).__name__}")
     return value
+
+
+def items(values: Iterable[_Item], what: str) -> list[_Item]:
+    """Refuses one value that would be taken apart, such as a key in place of a list of keys."""
+    if isinstance(values, str | bytes | Mapping):
+        raise TypeError(f"{what} must be a list or an iterator, not {type(values).__name__}")
+    return list(values)
+
+
+def check_count(count: int, limit: int, what: str) -> None:
+    if count > limit:
+        raise Error("batch_too_large", f"one call takes up to {limit} {what}, not {count}: send them in parts")
 
 
 def integer(value: object, what: str) -> int:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, TypeVar, cast, overload
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Any, Generic, Literal, cast, overload
 
 from . import _settings
 from ._client import Client
@@ -22,13 +24,21 @@ from ._errors import (
     Unavailable,
     Wait,
 )
-from ._operations import keys, limiters, locks, queues, transactions, watches, workers
-from ._operations.runner import StopEvent
-from ._results import Decision, Event, JobInfo, Record, Records
+from ._names import escape_name
+from ._operations import keys as key_operations
+from ._operations import limiters, locks, queues, schedules, transactions, watches
+from ._operations.claimer import Rules
+from ._operations.claims import Claim
+from ._results import Decision, Enqueued, Event, JobInfo, QueueStatus, Record, Records, ScheduleInfo
 from ._settings import TIMEOUT_DEFAULT
-from ._shared import BaseConcord, BaseGuard, BaseJob, BaseQueue, BaseTransaction
+from ._shared import BaseConcord, BaseGuard, BaseJob, BaseQueue, BaseTransaction, WorkerDecorator
 from ._times import Duration, Time
 from ._transport.server import Certificates, Path
+from ._typing import V
+from ._workers import handlers
+from ._workers.async_handlers import InTask, InThread, is_async
+from ._workers.runner import GRACE_DEFAULT
+from ._workers.stopping import StopEvent
 
 __all__ = [
     "Busy",
@@ -37,6 +47,7 @@ __all__ = [
     "ConditionFailed",
     "Decision",
     "Election",
+    "Enqueued",
     "Error",
     "Event",
     "GiveUp",
@@ -49,23 +60,29 @@ __all__ = [
     "OpenError",
     "OutcomeUnknown",
     "Queue",
+    "QueueStatus",
     "RateLimiter",
     "Record",
     "Records",
+    "ScheduleInfo",
     "Transaction",
     "Unavailable",
     "Wait",
     "Watch",
     "connect",
+    "escape_name",
     "from_env",
     "open",
 ]
 
-Handler = TypeVar("Handler", bound=Callable[["Job"], Awaitable[object]])
-
 
 def open(directory: Path, *, timeout: Duration = TIMEOUT_DEFAULT) -> Concord:
-    """Returns a handle for the store in a directory. A call starts the program `concord` if none serves it."""
+    """Returns a handle for the store in a directory. A call starts the program `concord` if none serves it.
+
+    Args:
+        directory: It is created if it is missing. A leading `~` is the home directory.
+        timeout: How long each call may take, with all its retries.
+    """
     return Concord(Client(_settings.of_directory(directory, timeout), Tasks()))
 
 
@@ -78,7 +95,16 @@ def connect(
     client_cert: Path | None = None,
     client_key: Path | None = None,
 ) -> Concord:
-    """Returns a handle for the servers of one cluster. The certificates are PEM files, for `https`."""
+    """Returns a handle for the servers of one cluster.
+
+    Args:
+        endpoints: The URLs of nodes or of a proxy, as a list or separated by commas.
+        token: For a cluster with authentication.
+        timeout: How long each call may take, with all its retries.
+        ca_cert: A PEM file with the authorities to trust for `https`, instead of those of the system.
+        client_cert: A PEM file with a certificate for the servers to check.
+        client_key: A PEM file with its key, unless `client_cert` has that too.
+    """
     certificates = Certificates(ca_cert, client_cert, client_key)
     return Concord(Client(_settings.of_servers(endpoints, token, timeout, certificates), Tasks()))
 
@@ -103,11 +129,15 @@ class Concord(BaseConcord):
 
     async def get(self, key: str, default: object = None) -> Any:
         """Returns the value, or `default` if the key is absent."""
-        return await keys.get(self._client, key, default)
+        return await key_operations.get(self._client, key, default)
+
+    async def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
+        """Returns the values of those keys that exist, all at one revision."""
+        return await key_operations.get_many(self._client, keys)
 
     async def record(self, key: str) -> Record | None:
         """Returns the value with its revision and its deadline."""
-        return await keys.record(self._client, key)
+        return await key_operations.record(self._client, key)
 
     async def put(
         self,
@@ -119,26 +149,59 @@ class Concord(BaseConcord):
         absent: bool = False,
         present: bool = False,
     ) -> int:
-        """Stores JSON, text or bytes, and returns the revision. Without `ttl`, the key does not expire.
+        """Stores JSON, text or bytes, and returns the revision.
 
         It takes one condition, and raises `ConditionFailed` unless that holds.
+
+        Args:
+            ttl: The time after which the key expires. Without it, the key does not expire.
+            mod_revision: The condition that the last write of the key has this revision.
+            absent: The condition that the key does not exist.
+            present: The condition that it exists.
         """
-        return await keys.put(self._client, key, value, ttl, mod_revision, absent, present)
+        return await key_operations.put(self._client, key, value, ttl, mod_revision, absent, present)
+
+    async def put_many(self, values: Mapping[str, object], *, ttl: Duration | None = None) -> int:
+        """Stores up to 10,000 keys in one write, all or none, and returns the revision.
+
+        Args:
+            ttl: The time after which each key expires. Without it, they do not expire.
+        """
+        return await key_operations.put_many(self._client, values, ttl)
 
     async def delete(self, key: str, *, mod_revision: int | None = None) -> bool:
-        """Deletes a key, and returns whether it existed."""
-        return await keys.delete(self._client, key, mod_revision)
+        """Deletes a key, and returns whether it existed.
+
+        Args:
+            mod_revision: Raises `ConditionFailed` unless the last write of the key has this revision.
+        """
+        return await key_operations.delete(self._client, key, mod_revision)
 
     async def increment(self, key: str, delta: int = 1, *, ttl: Duration | None = None) -> int:
-        """Adds to an integer, and returns the sum. `ttl` applies only if this creates the key."""
-        return await keys.increment(self._client, key, delta, ttl)
+        """Adds to an integer, or to 0 for an absent key, and returns the sum.
+
+        Args:
+            delta: The amount, which can be negative.
+            ttl: The time after which the key expires. It applies only if this call creates the key.
+        """
+        return await key_operations.increment(self._client, key, delta, ttl)
 
     async def scan(self, prefix: str = "", limit: int | None = None) -> Records:
-        """Returns the records with a prefix, all at one revision."""
-        return await keys.scan(self._client, prefix, limit)
+        """Returns the records with a prefix, all at one revision.
+
+        Args:
+            prefix: The start of their keys.
+            limit: The most records to return. Without it, all are read into memory.
+        """
+        return await key_operations.scan(self._client, prefix, limit)
 
     def watch(self, prefix: str = "", after: int | None = None) -> Watch:
-        """Follows the changes after a revision, or those from the start of the `async with` block on."""
+        """Follows the changes of keys.
+
+        Args:
+            prefix: The start of the keys.
+            after: The revision after which it begins. Without it, it begins at the start of the `async with` block.
+        """
         return Watch(watches.Watcher(self._client, prefix, after))
 
     async def transaction(self, function: Callable[[Transaction], Awaitable[T]]) -> T:
@@ -147,24 +210,60 @@ class Concord(BaseConcord):
         return cast(T, result)
 
     def lock(self, name: str, *, ttl: Duration = 10, wait: Duration | None = None) -> Lock:
-        """Holds a lock in an `async with` block. Raises `Busy` after `wait`. A crash frees the lock after `ttl`."""
+        """Holds a lock in an `async with` block.
+
+        Args:
+            ttl: How long after a crash the lock is free. It is renewed meanwhile.
+            wait: The time after which it raises `Busy`. `None` waits without limit, and 0 not at all.
+        """
         return Lock(locks.lock(self._client, name, ttl, wait))
 
     def election(self, name: str) -> Election:
         """Returns the election of this name."""
         return Election(self._client, name)
 
-    def rate_limiter(self, name: str, rate: int, per: Duration = 1, burst: int | None = None) -> RateLimiter:
-        """Returns a token bucket that gains `rate` permits in the time `per`, and holds up to `burst`."""
-        return RateLimiter(limiters.Limiter(self._client, name, rate, per, burst))
+    def rate_limiter(
+        self, name: str, rate: int, per: Duration = 1, burst: int | None = None, *, stagger: bool = False
+    ) -> RateLimiter:
+        """Returns a token bucket.
 
-    def queue(self, name: str) -> Queue:
-        """Returns the queue of this name. It needs no setup."""
+        Args:
+            rate: The permits that it gains in the time `per`.
+            per: That time.
+            burst: The most permits that it holds. The default is `rate`.
+            stagger: Whether each denial gets a `retry_after` of its own, one permit later than the last. Jobs that wait
+                for that long do not all wake together. It needs servers of release 0.8.
+        """
+        return RateLimiter(limiters.Limiter(self._client, name, rate, per, burst, stagger))
+
+    def queue(self, name: str) -> Queue[Any]:
+        """Returns the queue of this name. It needs no setup. Annotate it as `Queue[T]` to type its values."""
         return Queue(self._client, self._runner, name)
 
-    async def run(self, until: StopEvent | None = None) -> None:
-        """Runs the workers until the event is set, or without one until SIGTERM or SIGINT. Running jobs finish."""
-        await self._runner.run(until)
+    async def queues(self, prefix: str = "") -> list[QueueStatus]:
+        """Returns the numbers of the first 1,000 queues that have a job, a worker, a schedule or a pause.
+
+        Args:
+            prefix: The start of their names. `ID#` selects the queues of a tenant.
+        """
+        return await queues.statuses(self._client, prefix)
+
+    async def run(self, until: StopEvent | None = None, *, grace: Duration | None = GRACE_DEFAULT) -> None:
+        """Runs the workers that are registered. It waits through outages, and raises any error that ends a worker.
+
+        Args:
+            until: An event that stops the workers. Without it, SIGTERM and SIGINT do.
+            grace: How long running jobs then have to finish. The rest return to the queue, and their attempts do not
+                count. `None` waits until their time limits.
+        """
+        await self._runner.run(until, grace)
+
+    async def run_until_idle(self) -> int:
+        """Runs the due jobs of all workers one after another, until none is due. For tests.
+
+        Returns the number of attempts. If a job raises anything but `Wait`, its attempt fails, and this raises it.
+        """
+        return await self._runner.run_until_idle()
 
 
 class Watch:
@@ -202,13 +301,18 @@ class Transaction(BaseTransaction):
         return await self._attempt.get(key, default)
 
     async def scan(self, prefix: str = "", limit: int | None = None) -> Records:
-        """Returns the records with a prefix. Any change among them is a conflict, also a new or deleted one."""
+        """Returns the records with a prefix. Any change among them is a conflict, also a new or deleted one.
+
+        Args:
+            prefix: The start of their keys.
+            limit: The most records to return. Changes after the last one are then no conflict.
+        """
         return await self._attempt.scan(prefix, limit)
 
     async def enqueue(
         self,
-        queue: Queue,
-        value: object,
+        queue: Queue[V],
+        value: V,
         *,
         after: Duration | None = None,
         at: Time | None = None,
@@ -216,7 +320,26 @@ class Transaction(BaseTransaction):
         replace: bool = False,
     ) -> str:
         """Adds a job with the commit, and returns its id. The options are those of `Queue.enqueue`."""
-        return self._enqueue(queue, queues.job_fields(value, after, at, id, replace))
+        job = queues.job_fields(value, after, at, id, replace)
+        return await self._attempt.jobs().enqueue(self._name_of(queue), job)
+
+    async def submit(
+        self,
+        queue: Queue[V],
+        value: V,
+        *,
+        after: Duration | None = None,
+        at: Time | None = None,
+        id: str | None = None,
+        replace: bool = False,
+    ) -> Enqueued:
+        """Does what `enqueue` does, and reads what the commit will do. The options are those of `Queue.submit`."""
+        job = queues.job_fields(value, after, at, id, replace)
+        return await self._attempt.jobs().submit(self._attempt, self._name_of(queue), job)
+
+    async def cancel(self, queue: Queue[Any], id: str) -> bool:
+        """Deletes a job in any state with the commit, and returns whether it exists."""
+        return await self._attempt.jobs().cancel(self._attempt, self._name_of(queue), id)
 
 
 def _with_transaction(function: Callable[[Transaction], object]) -> transactions.Function:
@@ -241,7 +364,7 @@ class Guard(BaseGuard):
     """A held lock or leadership. Its writes are fenced: after the loss they raise `Lost`, and write nothing."""
 
     async def put(self, key: str, value: object, *, ttl: Duration | None = None) -> int:
-        """Stores a value as `Concord.put` does, and returns the revision."""
+        """Stores a value, and returns the revision. The options are those of `Concord.put`."""
         return await self._holder.put(key, value, ttl)
 
     async def transaction(self, function: Callable[[Transaction], Awaitable[T]]) -> T:
@@ -273,52 +396,157 @@ class RateLimiter:
         self._limiter = limiter
 
     async def try_acquire(self, permits: int = 1) -> Decision:
-        """Takes the permits if the bucket has them."""
+        """Takes permits if the bucket has them. Once an outage is known, it raises `Unavailable` quickly.
+
+        Args:
+            permits: How many to take, all or none.
+        """
         return await self._limiter.try_acquire(permits)
 
     async def acquire(self, permits: int = 1) -> None:
-        """Waits for the permits, and takes them."""
+        """Waits for the permits, and takes them.
+
+        Args:
+            permits: How many to take, up to the `burst`.
+        """
         await self._limiter.acquire(permits)
 
 
-class Queue(BaseQueue):
-    """Jobs that run at least once, on workers in any process and language."""
+class Queue(BaseQueue, Generic[V]):
+    """Jobs that run at least once, on workers in any process and language.
+
+    `Queue[T]` tells a type checker the type of their values, such as a `TypedDict`. Nothing checks it at run time.
+    """
 
     async def enqueue(
         self,
-        value: object,
+        value: V,
         *,
         after: Duration | None = None,
         at: Time | None = None,
         id: str | None = None,
         replace: bool = False,
     ) -> str:
-        """Adds a job, and returns its id. While a job has that `id`, none is added. `replace` changes a waiting one."""
+        """Adds a job, and returns its id. `submit` also tells whether the job was dropped.
+
+        Args:
+            after: The delay until the job is due. A negative one counts as 0.
+            at: The time at which it is due, instead of `after`. A `datetime` needs a time zone.
+            id: Its id, of 1 to 255 bytes. While a waiting, running or dead job has this id, the new one is dropped.
+            replace: Whether it replaces a waiting job with this `id`. A running or dead job stays.
+        """
         return await queues.enqueue(self._client, self.name, queues.job_fields(value, after, at, id, replace))
 
-    async def get(self, id: str) -> JobInfo | None:
+    async def submit(
+        self,
+        value: V,
+        *,
+        after: Duration | None = None,
+        at: Time | None = None,
+        id: str | None = None,
+        replace: bool = False,
+    ) -> Enqueued:
+        """Does what `enqueue` does, and returns whether the job was added, has replaced another one, or was dropped.
+
+        Args:
+            after: The delay until the job is due. A negative one counts as 0.
+            at: The time at which it is due, instead of `after`. A `datetime` needs a time zone.
+            id: Its id, of 1 to 255 bytes. While a waiting, running or dead job has this id, the new one is dropped.
+            replace: Whether it replaces a waiting job with this `id`. A running or dead job stays.
+        """
+        return await queues.submit(self._client, self.name, queues.job_fields(value, after, at, id, replace))
+
+    async def enqueue_many(
+        self,
+        values: Iterable[V],
+        *,
+        after: Duration | None = None,
+        at: Time | None = None,
+        ids: Iterable[str] | None = None,
+        replace: bool = False,
+    ) -> list[Enqueued]:
+        """Adds up to 3,333 jobs in one write, all or none. Returns the outcome of each, as `submit` does.
+
+        Args:
+            after: The delay until all of them are due.
+            at: The time at which they are due, instead of `after`.
+            ids: One id for each value. The limit is then 1,999 jobs, and lower with `replace`.
+            replace: Whether each replaces a waiting job with its id.
+        """
+        return await queues.enqueue_many(self._client, self.name, values, after, at, ids, replace)
+
+    async def get(self, id: str) -> JobInfo[V] | None:
         """Returns a job, or `None` if it is complete or cancelled."""
         return await queues.get(self._client, self.name, id)
+
+    async def jobs(
+        self, state: Literal["waiting", "running", "dead"] = "waiting", limit: int | None = None
+    ) -> list[JobInfo[V]]:
+        """Lists jobs. It reads 100 at a time, so a job that moves meanwhile can be missing, or appear twice.
+
+        Args:
+            state: The state of the jobs.
+            limit: The most jobs to return. Without it, all are read into memory.
+        """
+        return await queues.jobs(self._client, self.name, state, limit)
+
+    async def status(self) -> QueueStatus:
+        """Counts the jobs, workers and schedules. An unused queue has none."""
+        return await queues.status(self._client, self.name)
 
     async def cancel(self, id: str) -> None:
         """Deletes a job in any state, or raises `NotFound`. A running job can no longer complete."""
         await queues.cancel(self._client, self.name, id)
 
+    async def retry(self, id: str) -> None:
+        """Makes a dead job due at once, with all of its attempts. Raises `NotFound` for any other job."""
+        await queues.retry(self._client, self.name, id)
+
+    async def clear(self, state: Literal["waiting", "dead"] | None = None) -> int:
+        """Deletes the waiting and the dead jobs, and returns their number. Running jobs continue, and schedules stay.
+
+        Args:
+            state: Deletes only the jobs in this state.
+        """
+        return await queues.clear(self._client, self.name, state)
+
+    async def pause(self) -> bool:
+        """Keeps all workers from starting jobs. Returns false if that was so. Raises `NotFound` for an unused queue."""
+        return await queues.set_paused(self._client, self.name, True)
+
+    async def resume(self) -> bool:
+        """Ends a pause. Returns false if there was none."""
+        return await queues.set_paused(self._client, self.name, False)
+
     async def ensure_schedule(
         self,
         name: str,
-        value: object,
+        value: V,
         *,
         every: Duration | None = None,
         cron: str | None = None,
         zone: str | None = None,
+        skip_overlaps: bool | None = None,
     ) -> None:
-        """Creates or updates a schedule, which enqueues a JSON value at each tick. `cron` is in UTC, or in `zone`."""
-        await queues.ensure_schedule(self._client, self.name, name, value, every, cron, zone)
+        """Creates or updates a schedule, which enqueues a JSON value at each tick while the queue has a worker.
+
+        Args:
+            every: The interval, of at least 0.1 seconds. It ticks at the multiples since 1970.
+            cron: An expression of crontab, instead of `every`.
+            zone: The time zone of `cron`, such as "Europe/Berlin". The default is UTC.
+            skip_overlaps: Whether a tick adds no job while the last one is waiting or running. `None` keeps what the
+                schedule has, which is false for a new one.
+        """
+        schedule = schedules.fields(value, every, cron, zone)
+        await schedules.ensure(self._client, self.name, name, schedule, skip_overlaps)
+
+    async def schedules(self) -> list[ScheduleInfo]:
+        """Lists the schedules, in the order of their names."""
+        return await schedules.list_all(self._client, self.name)
 
     async def delete_schedule(self, name: str) -> None:
         """Deletes a schedule, or raises `NotFound`. Its jobs stay."""
-        await queues.delete_schedule(self._client, self.name, name)
+        await schedules.delete(self._client, self.name, name)
 
     def worker(
         self,
@@ -328,18 +556,34 @@ class Queue(BaseQueue):
         backoff: tuple[Duration, Duration] = (5, 3600),
         time_limit: Duration = 600,
         ttl: Duration = 10,
-    ) -> Callable[[Handler], Handler]:
-        """Registers a function that `Concord.run` calls for each job. An exception fails the attempt."""
-        options = workers.Options(self.name, concurrency, attempts, backoff, time_limit, ttl)
+        stuck_max: int | None = None,
+    ) -> WorkerDecorator[Job[V]]:
+        """Registers a function that `Concord.run` calls for each job. An exception fails the attempt.
 
-        def register(handler: Handler) -> Handler:
-            self._runner.add(options, lambda claim: handler(Job(claim)))
+        An `async def` function runs in a task, and a plain one in a thread.
+
+        Args:
+            concurrency: How many jobs run at a time.
+            attempts: The attempts after which a job is dead, 1 to 100.
+            backoff: The pause after the first failure, and the longest pause. It doubles with each attempt.
+            time_limit: The time after which an attempt has failed, and another job gets its slot.
+            ttl: How long after a crash other workers take over the jobs.
+            stuck_max: How many functions may still be running after their time limit. With more, `run` fails. The
+                default is twice the `concurrency`, and at least 16.
+        """
+        options = handlers.options(Rules(self.name, attempts, backoff, time_limit, ttl), concurrency, stuck_max)
+
+        def register(handler: Any) -> Any:
+            if is_async(handler):
+                self._runner.handlers.append((options, InTask(handler, Job)))
+            else:
+                self._runner.handlers.append((options, InThread(handler, _JobOfThread)))
             return handler
 
         return register
 
 
-class Job(BaseJob):
+class Job(BaseJob[V]):
     """One attempt of a job, with its `id`, its `value`, the number `attempt` from 1, and the time `due`."""
 
     @overload
@@ -349,5 +593,24 @@ class Job(BaseJob):
     async def complete(self, function: Callable[[Transaction], Awaitable[T]]) -> T: ...
 
     async def complete(self, function: Callable[[Transaction], object] | None = None) -> Any:
-        """Completes the job together with the writes of a transaction, which so apply once. Can raise `Lost`."""
+        """Completes the job now. It waits through an outage until the time limit, and can raise `Lost`.
+
+        Args:
+            function: A transaction whose writes commit with the completion, and so apply once.
+        """
         return await self._claim.complete(None if function is None else _with_transaction(function))
+
+
+class _JobOfThread(Job[Any]):
+    """The job of a plain function, which cannot await. A `complete` that it did not await would lose its writes."""
+
+    def __init__(self, claim: Claim) -> None:
+        super().__init__(claim)
+        self._loop = asyncio.get_running_loop()
+        self._loop_thread = threading.get_ident()
+
+    def complete(self, function: Any = None) -> Any:
+        completion = super().complete(function)
+        if threading.get_ident() == self._loop_thread:
+            return completion
+        return asyncio.run_coroutine_threadsafe(completion, self._loop).result()

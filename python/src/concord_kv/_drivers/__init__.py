@@ -48,7 +48,7 @@ class Driver(Protocol):
 
     def channel(self) -> Channel[Any]: ...
 
-    def spawn(self, operation: Operation[None], name: str) -> Callable[[], object]:
+    def spawn(self, operation: Operation[None], name: str) -> Callable[[], object] | None:
         """Runs an operation in the background. Returns a function that cancels it, if the driver can."""
 
     async def sleep(self, seconds: float) -> None: ...
@@ -57,13 +57,10 @@ class Driver(Protocol):
         """Waits for `select.POLLIN` or `select.POLLOUT`."""
 
     async def offload(self, function: Callable[[], T], timeout: float) -> T:
-        """Calls a function that blocks. Raises `TimedOut` if it takes too long."""
+        """Calls a function that blocks, in a thread of its own. Raises `TimedOut` if it takes too long."""
 
     async def shield(self, operation: Operation[T]) -> T:
         """Runs an operation that a cancellation of the caller must not end."""
 
     async def call(self, function: Callable[[], Any]) -> Any:
         """Calls a function of the application."""
-
-    async def call_job(self, function: Callable[[], Any], time_limit: float) -> BaseException | None:
-        """Does the same, but returns what it raises. Cancels it at the time limit, if the driver can."""

@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import contextvars
 import inspect
 import select
+import threading
 from collections.abc import Callable
 from typing import Any
 
@@ -13,16 +15,30 @@ from . import Operation, T, TimedOut, refuse_generator
 _background: set[asyncio.Task[Any]] = set()
 
 
-def _start(operation: Operation[T], name: str) -> asyncio.Task[T]:
+def start_task(operation: Operation[T], name: str) -> asyncio.Task[T]:
     task = asyncio.create_task(operation, name=name)
     _background.add(task)
     task.add_done_callback(_background.discard)
     return task
 
 
-def _resolve(future: asyncio.Future[bool], result: bool) -> None:
+def _resolve(future: asyncio.Future[T], result: T) -> None:
     if not future.done():
         future.set_result(result)
+
+
+def start_thread(function: Callable[[], T], name: str) -> asyncio.Future[T]:
+    """Calls a function that raises nothing. The loop's executor belongs to the application, which can keep it busy."""
+    future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+
+    def call() -> None:
+        result = function()
+        # The loop may be closed.
+        with contextlib.suppress(RuntimeError):
+            future.get_loop().call_soon_threadsafe(_resolve, future, result)
+
+    threading.Thread(target=contextvars.copy_context().run, args=(call,), name=name, daemon=True).start()
+    return future
 
 
 async def _within(future: asyncio.Future[bool], timeout: float) -> bool:
@@ -66,7 +82,7 @@ class Tasks:
         return asyncio.Queue()
 
     def spawn(self, operation: Operation[None], name: str) -> Callable[[], object]:
-        return _start(operation, name).cancel
+        return start_task(operation, name).cancel
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -86,28 +102,22 @@ class Tasks:
             remove(descriptor)
 
     async def offload(self, function: Callable[[], T], timeout: float) -> T:
-        future = asyncio.get_running_loop().run_in_executor(None, function)
-        try:
-            await asyncio.wait([future], timeout=timeout)
-            if not future.done():
-                raise TimedOut("timed out")
-            return future.result()
-        finally:
-            future.cancel()
+        def call() -> T | Exception:
+            try:
+                return function()
+            except Exception as error:
+                return error
+
+        future = start_thread(call, "concord-offload")
+        await asyncio.wait([future], timeout=timeout)
+        outcome = future.result() if future.done() else TimedOut("timed out")
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
 
     async def shield(self, operation: Operation[T]) -> T:
-        return await asyncio.shield(_start(operation, "concord-release"))
+        return await asyncio.shield(start_task(operation, "concord-release"))
 
     async def call(self, function: Callable[[], Any]) -> Any:
         result = refuse_generator(function())
         return await result if inspect.isawaitable(result) else result
-
-    async def call_job(self, function: Callable[[], Any], time_limit: float) -> BaseException | None:
-        task = _start(self.call(function), "concord-job")
-        timer = asyncio.get_running_loop().call_later(time_limit, task.cancel)
-        try:
-            await asyncio.wait([task])
-        finally:
-            timer.cancel()
-            task.cancel()
-        return asyncio.CancelledError() if task.cancelled() else task.exception()

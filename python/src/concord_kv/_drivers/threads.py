@@ -1,4 +1,6 @@
-"""The blocking driver. It looks up `select`, `threading` and `time` at each use, so gevent can patch them late."""
+"""The blocking driver. It looks up `select`, `threading` and `time` at each use, for gevent and eventlet."""
+
+from __future__ import annotations
 
 import inspect
 import queue
@@ -23,6 +25,15 @@ def finish(operation: Operation[T]) -> T:
     raise AssertionError("the blocking driver never suspends")
 
 
+def _is_eventlet() -> bool:
+    """Its patches remove `poll`, and leave `SimpleQueue` as one that blocks all greenlets."""
+    return not hasattr(select, "poll")
+
+
+def _queue() -> queue.Queue[Any] | queue.SimpleQueue[Any]:
+    return queue.Queue() if _is_eventlet() else queue.SimpleQueue()
+
+
 class _Flag:
     def __init__(self) -> None:
         self._event = threading.Event()
@@ -39,7 +50,7 @@ class _Flag:
 
 class _Channel(Generic[T]):
     def __init__(self) -> None:
-        self._items: queue.SimpleQueue[T] = queue.SimpleQueue()
+        self._items = _queue()
 
     def empty(self) -> bool:
         return self._items.empty()
@@ -48,7 +59,8 @@ class _Channel(Generic[T]):
         self._items.put(item)
 
     async def get(self) -> T:
-        return self._items.get()
+        item: T = self._items.get()
+        return item
 
 
 class Threads:
@@ -58,20 +70,22 @@ class Threads:
     def channel(self) -> _Channel[Any]:
         return _Channel()
 
-    def spawn(self, operation: Operation[None], name: str) -> Callable[[], object]:
+    def spawn(self, operation: Operation[None], name: str) -> None:
         threading.Thread(target=finish, args=(operation,), name=name, daemon=True).start()
-        return lambda: None
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
     async def is_ready(self, descriptor: int, event: int, timeout: float) -> bool:
+        if _is_eventlet():
+            reading, writing = ([descriptor], []) if event == select.POLLIN else ([], [descriptor])
+            return any(select.select(reading, writing, [], timeout))
         poll = select.poll()
         poll.register(descriptor, event)
         return bool(poll.poll(min(timeout * 1000, _POLL_MS_MAX)))
 
     async def offload(self, function: Callable[[], T], timeout: float) -> T:
-        outcomes: queue.SimpleQueue[T | Exception] = queue.SimpleQueue()
+        outcomes = _queue()
 
         async def call() -> None:
             try:
@@ -79,9 +93,14 @@ class Threads:
             except Exception as error:
                 outcomes.put(error)
 
-        self.spawn(call(), "concord-offload")
+        lookup = call()
         try:
-            outcome = outcomes.get(timeout=timeout)
+            self.spawn(lookup, "concord-offload")
+        except RuntimeError:
+            # No thread starts while the interpreter ends.
+            finish(lookup)
+        try:
+            outcome: T | Exception = outcomes.get(timeout=timeout)
         except queue.Empty:
             raise TimedOut("timed out") from None
         if isinstance(outcome, Exception):
@@ -97,10 +116,3 @@ class Threads:
             result.close()
             raise TypeError("an `async def` function needs a handle of concord_kv.aio")
         return result
-
-    async def call_job(self, function: Callable[[], Any], time_limit: float) -> BaseException | None:
-        try:
-            await self.call(function)
-        except BaseException as error:
-            return error
-        return None

@@ -1,50 +1,86 @@
 """A worker's lease, and the jobs that it holds under it. The server decides what follows from an attempt."""
 
-import traceback
+import atexit
+import threading
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
-from .._client import Client
-from .._errors import Error, GiveUp, Lost, Wait
-from .._times import encode_duration, lease_clock
+from .._client import HURRIED_SECONDS, Client
+from .._drivers import Driver
+from .._drivers.threads import Threads, finish
+from .._errors import Error, Lost, OutcomeUnknown, is_forgotten
+from .._times import steady_clock
+from .._transport.messages import Request
+from .._transport.scope import Scope
 from .._values import Fields, decode_value
 from . import queues, transactions
 from .leases import Lease
-from .outages import log
-
-# The server stores less.
-_ERROR_CHARACTERS_MAX = 2000
+from .outages import Outage
 
 
 class WorkerLease(Lease):
+    """A thread renews it, also under asyncio. So a job that blocks the loop keeps its claim."""
+
     def __init__(self, client: Client, queue: str, worker: Fields, requested_at: float) -> None:
         path = f"{queues.path(queue)}/workers/{worker['worker']}"
-        super().__init__(client, f"the worker of {queue!r}", path, worker["ttl_ms"], requested_at)
+        super().__init__(client, Threads(), f"the worker of {queue!r}", path, worker["ttl_ms"], requested_at)
         self.queue = queue
+        # The store returns a job to the queue if renewals omit its claim.
         self.claims: dict[str, Claim] = {}
+        self._revision: int | None = worker.get("revision")
+
+    def start(self) -> None:
+        _unrevoked.add(self)
+        super().start()
 
     async def renew(self) -> None:
+        await self.check_claims(self._keeper, self.scope)
+
+    async def check_claims(self, driver: Driver, scope: Scope) -> None:
+        """Renews the lease, and marks the claims that have ended."""
+        # Before the list, so that the list is at least as new.
+        revision = self._revision
         claims = self.claims.copy()
-        answer = await self.send_renewal(f"{self.path}/renew", {"claims": list(claims)})
+        body: Fields = {"claims": list(claims)} if revision is None else {"claims": list(claims), "revision": revision}
+        try:
+            answer = await self.client.call(self.renewal(f"{self.path}/renew", body), scope, driver).run()
+        except Error as error:
+            if revision is None or error.code != "invalid_request":
+                raise
+            # During an upgrade, the next node can be of release 0.7, which rejects the field.
+            self._revision = None
+            return await self.check_claims(driver, scope)
+        self._revision = answer.get("revision")
         for token in claims.keys() & {*answer["cancelled"], *answer["lost"]}:
             claims[token].is_lost = True
+            claims[token].is_cancelled = token in answer["cancelled"]
 
-    async def complete(self, claims: list["Claim"]) -> None:
-        """Completes jobs in one request. If that fails, no renewal lists them, so they run again."""
-        left = {claim.token: claim for claim in claims}
-        try:
-            while left and not self.scope.is_over():
-                first, *others = left
-                try:
-                    await self.client.write("POST", f"{self.path}/complete", {"claim": first, "also": others})
-                    return
-                except Lost as error:
-                    log.info("%s was cancelled, or has lost its claim", left.pop(error.details["claim"]))
-        except Error as failure:
-            for claim in left.values():
-                log.warning("cannot report the end of %s, so it may run again: %s", claim, failure)
-        finally:
-            for claim in claims:
-                self.claims.pop(claim.token, None)
+    async def send_end(
+        self, driver: Driver, action: str, body: Fields, goes_on: Callable[[], bool], write_id: str | None = None
+    ) -> Fields:
+        """Repeats the end of an attempt with one write id, through outages and quotas."""
+        request = Request("POST", f"{self.path}/{action}", body, is_write=True, is_urgent=True, write_id=write_id)
+        outage = Outage(driver.sleep, f"the end of a job in {self.queue!r}")
+        call = self.client.call(request, driver=driver)
+        return await outage.outlast(call.run, lambda: not self.scope.is_over() and goes_on())
+
+    async def revoke(self, driver: Driver, timeout: float) -> bool:
+        had_jobs = await super().revoke(driver, timeout)
+        _unrevoked.discard(self)
+        return had_jobs
+
+
+_unrevoked: set[WorkerLease] = set()
+
+
+@atexit.register
+def _return_jobs_at_exit() -> None:
+    """For a worker whose thread or loop has had no time to stop, as at a reload of Django's `runserver`."""
+    for lease in _unrevoked.copy():
+        if not lease.scope.is_inherited():
+            lease.end()
+            finish(lease.revoke(Threads(), HURRIED_SECONDS))
 
 
 class Claim:
@@ -53,86 +89,75 @@ class Claim:
         self.value = decode_value(job)
         self.attempt: int = job["attempt"]
         self.due: float = job["due"] / 1000
+        self.time_limit: float = job["time_limit_ms"] / 1000
+        self.deadline: float = steady_clock() + self.time_limit
         self.is_lost = False
+        self.is_cancelled = False
         self.lease = lease
         self.token: str = job["claim"]
-        self._deadline: float = lease_clock() + job["time_limit_ms"] / 1000
-        self._has_ended = False
+        self._ended = threading.Lock()
+        # The error of a commit that may have applied. After it, a missing claim does not mean that nothing was written.
+        self._unknown: OutcomeUnknown | None = None
         lease.claims[self.token] = self
 
     def __str__(self) -> str:
         return f"attempt {self.attempt} of the job {self.id!r} in {self.lease.queue!r}"
 
     def time_left(self) -> float:
-        return self._deadline - lease_clock()
+        return self.deadline - steady_clock()
+
+    def is_open(self) -> bool:
+        """Late renewals do not count here: an outage extends the lease, and the server fences the completion."""
+        return not (self._ended.locked() or self.is_lost or self.lease.scope.is_over()) and self.time_left() > 0
 
     def is_held(self) -> bool:
-        return self._may_complete() and self.lease.is_alive()
+        return self.is_open() and self.lease.is_alive()
+
+    def may_last(self) -> bool:
+        """After a change of nodes, the store's time limit ends later than the worker's."""
+        return not self.is_lost or self.time_left() > 0
+
+    def take_end(self) -> bool:
+        """Returns true only once: to the caller that has to report the end of the attempt."""
+        return self._ended.acquire(blocking=False)
+
+    def forget(self) -> None:
+        """If the store still has the claim, it then returns the job to the queue."""
+        self.lease.claims.pop(self.token, None)
 
     async def complete(self, function: transactions.Function | None) -> Any:
-        self._check_may_complete()
-        if function is not None:
-            return await transactions.run_with(self.lease.client, function, self._commit)
-        await self._commit([], [])
-        return None
+        """Commits a transaction with the completion. It waits through an outage until the time limit."""
+        self._check_open()
+        client = self.lease.client
+        completed = (self.lease.queue, self.id)
+        run = partial(transactions.run_with, client, function or _write_nothing, self._commit, completed)
+        return await Outage(client.driver.sleep, str(self)).outlast(run, self.is_open)
 
-    def end_as_success(self) -> bool:
-        """Returns whether the attempt was still open. Its lease then has to complete it."""
-        is_open = not self._has_ended and self.time_left() > 0
-        self._has_ended |= is_open
-        return is_open
-
-    async def finish(self, error: BaseException | None) -> None:
-        """Reports any other end. If that fails, no renewal lists the job, so it runs again."""
-        if self.lease.scope.is_over():
-            return
+    async def _commit(self, changes: transactions.Changes) -> Fields:
+        self._check_open()
+        body = {"claim": self.token, "compare": changes.compares, "success": changes.steps}
+        driver = self.lease.client.driver
         try:
-            if not self._has_ended:
-                self._has_ended = True
-                await self._report(error)
-            elif error is not None:
-                log.warning("%s has raised an exception after its end", self, exc_info=error)
-        except Lost:
-            log.info("%s was cancelled, or has lost its claim", self)
-        except Error as failure:
-            log.warning("cannot report the end of %s, so it may run again: %s", self, failure)
-        finally:
-            self.lease.claims.pop(self.token, None)
-
-    async def _report(self, error: BaseException | None) -> None:
-        if error is None or self.time_left() <= 0:
-            log.warning("%s has exceeded its time limit", self)
-            await self._send("fail", error="the attempt has exceeded its time limit")
-        elif isinstance(error, Wait):
-            await self._send("wait", after=encode_duration(error.after))
-        elif isinstance(error, GiveUp):
-            log.warning("%s has given up: %s", self, error)
-            await self._send("give_up", error=_shorten(str(error)))
-        else:
-            log.warning("%s has failed", self, exc_info=error)
-            await self._send("fail", error=_shorten("".join(traceback.format_exception_only(error))))
-
-    async def _commit(self, compares: list[Fields], steps: list[Fields]) -> bool:
-        self._check_may_complete()
-        try:
-            answer = await self._send("complete", compare=compares, success=steps)
-        except Lost:
+            # It continues although a renewal misses the claim, because this commit may be the reason.
+            answer = await self.lease.send_end(driver, "complete", body, lambda: self.time_left() > 0, changes.write_id)
+        except Lost as lost:
             self.is_lost = True
-            raise
-        self._has_ended = bool(answer["succeeded"])
-        return self._has_ended
+            raise self._unknown or lost from None
+        except OutcomeUnknown as error:
+            self._unknown = error
+            if not is_forgotten(error):
+                raise
+            # The claim is gone if the commit has applied. So the transaction can run again, with a new write id.
+            return {"succeeded": False}
+        if answer["succeeded"]:
+            self.take_end()
+        return answer
 
-    async def _send(self, action: str, **fields: object) -> Fields:
-        return await self.lease.client.write("POST", f"{self.lease.path}/{action}", {"claim": self.token, **fields})
-
-    def _may_complete(self) -> bool:
-        """Late renewals do not count here: an outage extends the lease, and the server fences the completion."""
-        return not (self._has_ended or self.is_lost or self.lease.scope.is_over()) and self.time_left() > 0
-
-    def _check_may_complete(self) -> None:
-        if not self._may_complete():
-            raise Lost("condition_failed", f"{self} is complete, cancelled, lost or past its time limit")
+    def _check_open(self) -> None:
+        if not self.is_open():
+            lost = Lost("condition_failed", f"{self} is complete, cancelled, lost or past its time limit")
+            raise self._unknown or lost
 
 
-def _shorten(error: str) -> str:
-    return error.strip()[:_ERROR_CHARACTERS_MAX].encode(errors="replace").decode()
+def _write_nothing(_attempt: transactions.Attempt) -> None:
+    pass

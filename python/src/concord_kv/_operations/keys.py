@@ -1,6 +1,7 @@
 """Single keys and scans."""
 
 import re
+from collections.abc import Iterable, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -9,9 +10,12 @@ from .._errors import Error, NotFound
 from .._results import Record, Records
 from .._times import Duration, encode_duration
 from .._transport.messages import Request
-from .._values import Fields, decode_key, decode_value, encode_value, integer, text
+from .._values import Fields, check_count, decode_key, decode_value, encode_value, integer, items, text
 
 _PAGE_RECORDS = 1000
+_READ_KEYS_MAX = 500
+# The parts of a transaction.
+_PUT_KEYS_MAX = 10_000
 _is_plain = re.compile(r"[A-Za-z0-9_.:-]+").fullmatch
 
 
@@ -40,6 +44,10 @@ def put_fields(value: object, ttl: Duration | None) -> Fields:
     if ttl is not None:
         fields["ttl"] = encode_duration(ttl)
     return fields
+
+
+def put_step(key: str, value: object, ttl: Duration | None) -> Fields:
+    return {"put": {"key": text(key, "a key"), **put_fields(value, ttl)}}
 
 
 def decode_record(fields: Fields) -> Record:
@@ -79,6 +87,18 @@ async def get(client: Client, key: str, default: object) -> Any:
     return default if found is None else decode_value(found)
 
 
+async def get_many(client: Client, keys: Iterable[str]) -> dict[str, Any]:
+    wanted = [text(key, "a key") for key in items(keys, "keys")]
+    values = {}
+    query = ""
+    for start in range(0, len(wanted), _READ_KEYS_MAX):
+        part = wanted[start : start + _READ_KEYS_MAX]
+        answer = await client.send(Request("POST", f"/kv/bulk/get{query}", {"keys": part}))
+        values.update({key: decode_value(found) for key in part if (found := answer["results"][key])})
+        query = f"?revision={answer['revision']}"
+    return values
+
+
 async def record(client: Client, key: str) -> Record | None:
     found = await find(client, key, "?with_ttl")
     return None if found is None else decode_record(found)
@@ -89,6 +109,15 @@ async def put(
 ) -> int:
     path = _path(key) + _conditions(mod_revision, absent, present)
     answer = await client.write("PUT", path, put_fields(value, ttl))
+    return int(answer["revision"])
+
+
+async def put_many(client: Client, values: Mapping[str, object], ttl: Duration | None) -> int:
+    if not isinstance(values, Mapping):
+        raise TypeError(f"the values must be a dict, not {type(values).__name__}")
+    check_count(len(values), _PUT_KEYS_MAX, "keys")
+    # The route for bulk writes takes only 500 keys.
+    answer = await client.write("POST", "/txn", {"success": [put_step(*item, ttl) for item in values.items()]})
     return int(answer["revision"])
 
 

@@ -3,62 +3,63 @@
 from abc import ABC, abstractmethod
 
 from .._client import Client
+from .._drivers import Driver
 from .._errors import Error, NotFound
-from .._times import lease_clock
+from .._log import log
+from .._times import steady_clock
 from .._transport.messages import Request
 from .._transport.scope import Scope
 from .._values import Fields
-from .outages import Outage, log
+from .outages import Outage
 
 # The holder must notice a loss first, although the store's clock can run fast.
 _TRUSTED_PART = 0.9
-# An exception that is under way, such as Ctrl-C, waits at most this long for a release.
-_HURRIED_SECONDS = 2
 
 
 class Lease(ABC):
-    def __init__(self, client: Client, name: str, path: str, ttl_ms: int, requested_at: float) -> None:
+    def __init__(self, client: Client, keeper: Driver, name: str, path: str, ttl_ms: int, requested_at: float) -> None:
+        """The driver `keeper` runs the renewals."""
         self.client = client
         self.name = name
         self.path = path
-        self.scope = Scope(client.driver)
-        self._ttl = ttl_ms / 1000
+        self.ttl = ttl_ms / 1000
+        self.scope = Scope(keeper)
+        self._keeper = keeper
         self._renewed_at = requested_at
-        self._is_revoked = False
+        self._is_released = False
 
     @abstractmethod
     async def renew(self) -> None:
-        """Calls `send_renewal`."""
+        """Sends a `renewal` with the keeper."""
 
     def start(self) -> None:
-        self.client.pool().releases.add(self.abandon)
-        self.client.driver.spawn(self._keep_alive(), "concord-lease")
+        self.client.pool().leases.add(self)
+        self._keeper.spawn(self._keep_alive(), "concord-lease")
 
     def is_alive(self) -> bool:
         """Reads the clock, because the renewals may not have been able to run."""
-        return not self.scope.is_over() and lease_clock() < self._renewed_at + self._ttl * _TRUSTED_PART
+        return not self.scope.is_over() and steady_clock() < self._renewed_at + self.ttl * _TRUSTED_PART
 
-    async def send_renewal(self, path: str, body: Fields) -> Fields:
+    def renewal(self, path: str, body: Fields) -> Request:
         # The timeout leaves time to try other endpoints before the lease ends.
-        timeout = min(self.client.settings.timeout, self._ttl / 2)
-        return await self.client.send(Request("POST", path, body, is_urgent=True, timeout=timeout), self.scope)
+        return Request("POST", path, body, is_urgent=True, timeout=min(self.client.settings.timeout, self.ttl / 2))
 
-    async def revoke(self, timeout: float) -> bool:
-        """Ends the lease. Returns false if the store says that it held nothing any more."""
-        if self._is_revoked or self.scope.is_inherited():
+    async def release(self, timeout: float | None = None) -> bool:
+        """Returns false if the store says that it held nothing any more. Without a timeout, it waits only briefly."""
+        return await self.client.release([self], timeout)
+
+    def end(self) -> bool:
+        if self._is_released or self.scope.is_inherited():
             return False
-        self._is_revoked = True
+        self._is_released = True
         self.scope.end()
-        self.client.pool().releases.discard(self.abandon)
-        return await self.client.driver.shield(self._send_revocation(timeout))
+        self.client.pool().leases.discard(self)
+        return True
 
-    async def abandon(self) -> None:
-        await self.revoke(min(self.client.settings.timeout, _HURRIED_SECONDS))
-
-    async def _send_revocation(self, timeout: float) -> bool:
-        request = Request("DELETE", self.path, is_write=True, is_urgent=True, timeout=timeout)
+    async def revoke(self, driver: Driver, timeout: float) -> bool:
+        request = Request("DELETE", self.path, is_write=True, is_urgent=True, timeout=timeout, outlasts_throttling=True)
         try:
-            answer = await self.client.send(request)
+            answer = await self.client.call(request, driver=driver).run()
         except NotFound:
             return False
         except Error as error:
@@ -67,12 +68,12 @@ class Lease(ABC):
         return answer.get("keys") != 0
 
     async def _keep_alive(self) -> None:
-        outage = Outage(self.scope, f"the renewal of {self.name}")
+        outage = Outage(self.scope.pause, f"the renewal of {self.name}")
         while True:
-            await self.scope.pause(self._renewed_at + self._ttl / 3 - lease_clock())
+            await self.scope.pause(self._renewed_at + self.ttl / 3 - steady_clock())
             if self.scope.is_over():
                 return
-            requested_at = lease_clock()
+            requested_at = steady_clock()
             try:
                 await self.renew()
             except Error as error:

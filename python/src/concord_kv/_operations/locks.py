@@ -2,27 +2,27 @@
 
 import math
 import threading
-import time
 from typing import Any
 
 from .._client import Client
 from .._errors import Busy, ConditionFailed, Lost, NotFound, Unavailable
-from .._times import Duration, encode_duration, lease_clock, seconds
-from .._transport.messages import Request, segment
+from .._names import name_segment
+from .._times import Duration, encode_duration, seconds, steady_clock
+from .._transport.messages import POLL_SECONDS_MAX, Request
 from .._transport.scope import Scope
-from .._values import Fields, decode_value, encode_value, text
+from .._values import Fields, decode_value, encode_value
 from . import keys, transactions
 from .leases import Lease
 from .outages import Outage
-
-_POLL_SECONDS = 30
+from .transactions import Changes
 
 
 class Holder(Lease):
     """A client in the queue of a lock or an election. It holds that from `accept` on."""
 
     def __init__(self, client: Client, name: str, queue_path: str, lease: Fields, requested_at: float) -> None:
-        super().__init__(client, name, f"/leases/{lease['id']}", lease["ttl_ms"], requested_at)
+        # A program whose loop hangs must lose its locks, so the driver of the handle renews them.
+        super().__init__(client, client.driver, name, f"/leases/{lease['id']}", lease["ttl_ms"], requested_at)
         self.lease_id: int = lease["id"]
         self.token = 0
         self._key = ""
@@ -34,10 +34,10 @@ class Holder(Lease):
 
     async def renew(self) -> None:
         if not self.token:
-            await self.send_renewal(f"{self.path}/keep_alive", {})
+            await self.client.send(self.renewal(f"{self.path}/keep_alive", {}), self.scope)
         elif self.is_held():
             # This route also notices a key that was deleted.
-            await self.send_renewal(f"{self._queue_path}/keep_alive", {"lease": self.lease_id})
+            await self.client.send(self.renewal(f"{self._queue_path}/keep_alive", {"lease": self.lease_id}), self.scope)
 
     def is_held(self) -> bool:
         """Once this was false, it stays so, even if a late renewal succeeds."""
@@ -50,21 +50,19 @@ class Holder(Lease):
         return Lost("condition_failed", f"{self.name} {cause}", {"token": self.token})
 
     async def put(self, key: str, value: object, ttl: Duration | None) -> int:
-        answer = await self._send_fenced([], [{"put": {"key": text(key, "a key"), **keys.put_fields(value, ttl)}}])
+        answer = await self._send_fenced(Changes([], [keys.put_step(key, value, ttl)]))
         return int(answer["revision"])
 
     async def transaction(self, function: transactions.Function) -> Any:
-        async def commit(compares: list[Fields], steps: list[Fields]) -> bool:
-            answer = await self._send_fenced(compares if steps else [], steps)
-            return bool(answer["succeeded"])
-
         self._check_held()
-        return await transactions.run_with(self.client, function, commit)
+        return await transactions.run_with(self.client, function, self._send_fenced)
 
-    async def _send_fenced(self, compares: list[Fields], steps: list[Fields]) -> Fields:
+    async def _send_fenced(self, changes: Changes) -> Fields:
         self._check_held()
         fence = {"key": self._key, "create_revision": self.token}
-        answer = await self.client.write("POST", "/txn", {"compare": [*compares, fence], "success": steps})
+        # Without a write, the reads have seen one revision, and need no check.
+        compares = changes.compares if changes.steps else []
+        answer = await self.client.send(Changes([*compares, fence], changes.steps, changes.write_id).request())
         if answer["succeeded"] or (compares and await self._has_key()):
             return answer
         self.scope.end()
@@ -100,7 +98,7 @@ class Acquisition:
         if not self._in_use.acquire(blocking=False):
             raise RuntimeError("this object is in use: call `lock` or `campaign` for each `with` block")
         try:
-            return await self._acquire(time.monotonic() + self._wait)
+            return await self._acquire(steady_clock() + self._wait)
         except BaseException as error:
             await self.exit(error)
             raise
@@ -112,40 +110,40 @@ class Acquisition:
         if holder is None or holder.scope.is_inherited():
             return
         if error is not None:
-            await holder.abandon()
+            await holder.release()
             return
         was_held = holder.is_held()
-        had_key = await holder.revoke(self._client.settings.timeout)
+        had_key = await holder.release(self._client.settings.timeout)
         if not (was_held and had_key):
             raise holder.lost()
 
     async def _acquire(self, deadline: float) -> Holder:
         scope = Scope(self._client.driver)
-        outage = Outage(scope, self._name)
+        outage = Outage(scope.pause, self._name)
         holder = await self._grant(scope)
         # The first request does not wait, so even the shortest `wait` takes a free lock.
         wait = 0.0
         while True:
             try:
                 if holder.scope.is_over():
-                    await holder.abandon()
+                    await holder.release()
                     holder = await self._grant(scope)
                 if await self._ask(holder, wait, scope):
                     return holder
-                if time.monotonic() >= deadline + self._client.settings.timeout:
+                if steady_clock() >= deadline + self._client.settings.timeout:
                     raise Unavailable("timeout", f"{self._name} expires before it is acquired: use a longer ttl")
             except ConditionFailed as error:
-                if time.monotonic() >= deadline:
+                if steady_clock() >= deadline:
                     raise Busy(error.code, error.message, error.details) from None
                 outage.end()
             except Unavailable as error:
-                if time.monotonic() >= deadline:
+                if steady_clock() >= deadline:
                     raise
                 await outage.pause(error)
-            wait = min(max(deadline - time.monotonic(), 0), _POLL_SECONDS)
+            wait = min(max(deadline - steady_clock(), 0), POLL_SECONDS_MAX)
 
     async def _grant(self, scope: Scope) -> Holder:
-        requested_at = lease_clock()
+        requested_at = steady_clock()
         # If the answer is lost, a lease without keys expires unused.
         lease = await self._client.send(Request("POST", "/leases", {"ttl": self._ttl}), scope)
         self._holder = Holder(self._client, self._name, self._path, lease, requested_at)
@@ -167,7 +165,9 @@ class Acquisition:
 
 
 def lock(client: Client, name: str, ttl: Duration, wait: Duration | None) -> Acquisition:
-    return Acquisition(client, f"the lock {name!r}", f"/locks/{segment(name, 'the name of a lock')}", {}, ttl, wait)
+    return Acquisition(
+        client, f"the lock {name!r}", f"/locks/{name_segment(name, 'the name of a lock')}", {}, ttl, wait
+    )
 
 
 def campaign(client: Client, name: str, value: object, ttl: Duration, wait: Duration | None) -> Acquisition:
@@ -180,4 +180,4 @@ async def leader(client: Client, name: str) -> Any:
 
 
 def _election_path(name: str) -> str:
-    return f"/elections/{segment(name, 'the name of an election')}"
+    return f"/elections/{name_segment(name, 'the name of an election')}"

@@ -1,47 +1,69 @@
 """Serializable transactions. All reads see one revision, and the commit checks that none of them has changed."""
 
 import os
-import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
 
 from .._client import Client
 from .._drivers import Operation, T
 from .._errors import Compacted
 from .._results import Record, Records
+from .._transport.messages import Request
 from .._values import Fields, document, text
 from . import keys
 from .conflicts import Conflict, until_committed
+from .job_steps import JobName, JobSteps
 from .writes import Writes
 
-# Sends the compares and the steps, and returns whether the compares held.
-Commit = Callable[[list[Fields], list[Fields]], Operation[bool]]
+
+@dataclass
+class Changes:
+    compares: list[Fields]
+    steps: list[Fields]
+    # The ids of new jobs can depend on it.
+    write_id: str | None = None
+
+    def request(self) -> Request:
+        body = {"compare": self.compares, "success": self.steps}
+        return Request("POST", "/txn", body, is_write=True, write_id=self.write_id)
+
+
+# Sends the changes, and returns the answer.
+Commit = Callable[[Changes], Operation[Fields]]
 Function = Callable[["Attempt"], Any]
 
 
 class Attempt:
     """One run of a transaction's function."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, completed: JobName | None) -> None:
         self.client = client
         self._revision: int | None = None
         self._reads: dict[str, Fields | None] = {}
         self._ranges: list[Fields] = []
         self._writes = Writes()
-        self._jobs: list[Fields] = []
+        self._jobs = JobSteps(client, completed)
         self._has_ended = False
-        self._is_compacted = False
+        # Whether a read could not be made at the revision.
+        self._is_stale = False
 
     def writes(self) -> Writes:
         self._check_running()
         return self._writes
 
-    def enqueue(self, queue: str, job: Fields) -> str:
+    def jobs(self) -> JobSteps:
         self._check_running()
-        # The caller gets the id before the commit. Jobs that are due together run in the order of their ids.
-        job.setdefault("id", f"{time.time_ns():016x}{len(self._jobs):04x}{os.urandom(8).hex()}")
-        self._jobs.append({"enqueue": {"queue": queue, **job}})
-        return str(job["id"])
+        return self._jobs
+
+    async def has(self, key: str) -> bool:
+        return await self._read(key) is not None
+
+    async def peek(self, prefix: str) -> Records:
+        return await self._read_range(prefix, None)
+
+    def mark_stale(self) -> None:
+        self._is_stale = True
 
     async def get(self, key: str, default: object) -> Any:
         self._check_running()
@@ -69,16 +91,20 @@ class Attempt:
         pid = os.getpid()
         try:
             result = await self.client.driver.call(lambda: function(self))
-        except Compacted:
-            if not self._is_compacted:
+        except Exception:
+            if not self._is_stale:
                 raise
         finally:
             self._has_ended = True
         if os.getpid() != pid:
             raise RuntimeError("the transaction belongs to the parent process")
-        if self._is_compacted or not await commit(self._compares(), self._writes.steps() + self._jobs):
-            raise Conflict(min(self._reads, default=""))
-        return result
+        if not self._is_stale:
+            jobs, write_id = self._jobs.take()
+            answer = await commit(Changes(self._compares(), jobs + self._writes.steps(), write_id))
+            if answer["succeeded"]:
+                self._jobs.log_dropped(answer["results"])
+                return result
+        raise Conflict(min(self._reads, default=""))
 
     def _compares(self) -> list[Fields]:
         revisions = {key: found["mod_revision"] if found else 0 for key, found in self._reads.items()}
@@ -103,7 +129,7 @@ class Attempt:
         try:
             return await read
         except Compacted:
-            self._is_compacted = True
+            self.mark_stale()
             raise
 
     def _adopt(self, revision: int) -> bool:
@@ -117,15 +143,13 @@ class Attempt:
             raise RuntimeError("the transaction has ended: use `tx` only inside its function")
 
 
-async def run_with(client: Client, function: Function, commit: Commit) -> Any:
-    return await until_committed(client, lambda: Attempt(client).run(function, commit))
+async def run_with(client: Client, function: Function, commit: Commit, completed: JobName | None = None) -> Any:
+    """`completed` is a job that the commit deletes before its steps."""
+    return await until_committed(client, lambda: Attempt(client, completed).run(function, commit))
 
 
 async def run(client: Client, function: Function) -> Any:
-    async def commit(compares: list[Fields], steps: list[Fields]) -> bool:
-        if not steps:
-            return True
-        answer = await client.write("POST", "/txn", {"compare": compares, "success": steps})
-        return bool(answer["succeeded"])
+    async def commit(changes: Changes) -> Fields:
+        return await client.send(changes.request()) if changes.steps else {"succeeded": True, "results": []}
 
     return await run_with(client, function, commit)

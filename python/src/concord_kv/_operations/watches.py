@@ -49,7 +49,7 @@ class Watcher:
         self._scope.end()
 
     async def _wait_for_events(self) -> None:
-        outage = Outage(self._scope, "a watch")
+        outage = Outage(self._scope.pause, "a watch")
         while not self._events:
             try:
                 await self._poll(_POLL_SECONDS)

@@ -1,22 +1,25 @@
-"""One request with its retries. All attempts of a write have one id. The error says whether one may have arrived."""
+"""One request with its retries. All attempts of a write have one id. The error says whether one may have arrived.
+
+docs/reference/client-rules.md has the rules.
+"""
 
 import os
 import random
 import ssl
-import time
 
-from .._errors import Error, OutcomeUnknown, Unavailable
+from .._drivers import Driver
+from .._errors import Error, OutcomeUnknown, Unavailable, is_forgotten, is_outdated, is_throttled, retry_after
+from .._times import steady_clock
 from .._values import Fields
-from .connection import Endpoint, Timeouts
+from .connection import Connection, Endpoint, Timeouts
 from .messages import Request, Response
 from .pool import REQUESTS_MAX, Pool
 from .scope import Scope
+from .write_ids import READ_POSITION
 
 # After this silence, the next endpoint is tried. It doubles when all were silent, so a slow request still succeeds.
 _SILENCE_SECONDS = 2
 _PAUSE_SECONDS_MAX = 0.25
-# The server is in order, and asks for fewer requests.
-_THROTTLED = ("overloaded", "rate_limited")
 # These can arise before the store looks up the write id, so they say nothing about an earlier attempt.
 _BEFORE_THE_STORE = ("unauthorized", "forbidden", "unsupported", "bad_response", "open_failed", "closed")
 
@@ -25,73 +28,109 @@ class Call:
     # That of the last attempt.
     response: Response
 
-    def __init__(self, pool: Pool, request: Request, timeout: float, scope: Scope | None) -> None:
+    def __init__(self, pool: Pool, driver: Driver, request: Request, timeout: float, scope: Scope | None) -> None:
         self._pool = pool
+        self._driver = driver
         self._request = request
         self._scope = scope
         self._timeout = timeout
-        self._deadline = time.monotonic() + timeout + request.wait
-        self._write_id: str | None = None
+        self._write_id = request.write_id
         # The attempts that were sent, and are not known to have written nothing.
         self._open_writes = 0
-        # The last failure at each endpoint.
-        self._causes: dict[str, str] = {}
-        self._failures = 0
-        self._silences = 0
 
     async def run(self) -> Fields:
-        """Returns the data of the answer."""
-        if self._request.wait or self._request.is_urgent:
+        """Returns the data of the answer. After an error, another run continues with the same write id."""
+        self._begin()
+        request, permits = self._request, self._pool.requests
+        if request.wait or request.is_urgent:
             return await self._repeat()
-        if not await self._pool.requests.acquire(self._timeout):
-            raise Unavailable("timeout", f"{REQUESTS_MAX} other calls of this handle were under way until the timeout")
         try:
-            return await self._repeat()
+            if await permits.acquire(self, self._timeout, self._deadline):
+                return await self._repeat()
         finally:
-            self._pool.requests.release()
+            permits.release(self)
+        message = f"{REQUESTS_MAX} other calls of this handle were under way until the timeout"
+        raise self._give_up(Unavailable("timeout", message))
+
+    def _begin(self) -> None:
+        self._started = steady_clock()
+        self._deadline = self._started + self._timeout + self._request.wait
+        # The last failure at each endpoint.
+        self._causes: dict[Endpoint, Exception] = {}
+        self._failures = 0
+        self._silences = 0
+        self._is_probe = self._request.is_probe or (self._request.fails_fast and self._pool.breaker.is_open())
+        if self._is_probe:
+            self._pool.breaker.check_may_probe()
 
     async def _repeat(self) -> Fields:
         while True:
             endpoint = self._pool.endpoint
             try:
                 return await self._attempt(endpoint)
-            except (OSError, Unavailable, OutcomeUnknown) as failure:
-                if type(failure) is TimeoutError and failure.errno is None:
-                    # The application has raised it, in a handler of SIGALRM.
+            except (OSError, Error) as failure:
+                if not self._may_pass(failure):
+                    if self._open_writes and isinstance(failure, Error) and failure.code in _BEFORE_THE_STORE:
+                        self._causes[endpoint] = failure
+                        raise self._give_up(failure) from failure
                     raise
                 if not await self._prepare_retry(endpoint, failure):
-                    raise self._give_up(endpoint, failure) from failure
-            except Error as error:
-                if self._open_writes and error.code in _BEFORE_THE_STORE:
-                    raise self._give_up(endpoint, error) from error
-                raise
+                    raise self._give_up(failure) from failure
+
+    def _may_pass(self, failure: Exception) -> bool:
+        if isinstance(failure, Error):
+            return isinstance(failure, Unavailable | OutcomeUnknown) or is_outdated(failure)
+        # The application has raised such a `TimeoutError`, in a handler of SIGALRM.
+        return type(failure) is not TimeoutError or failure.errno is not None
 
     async def _attempt(self, endpoint: Endpoint) -> Fields:
-        request = self._request
-        timeouts = Timeouts(self._deadline, self._silence(endpoint))
+        connection = await self._connect(endpoint)
+        if self._request.is_write and self._write_id is None:
+            write_ids = self._pool.write_ids
+            if write_ids.needs_position():
+                write_ids.note_position(self._pool.data_of(await self._exchange(endpoint, connection, READ_POSITION)))
+                # A proxy may have closed the connection after that answer.
+                connection = await self._connect(endpoint)
+            self._write_id = write_ids.next()
+        self.response = await self._exchange(endpoint, connection, self._request)
+        return self._read_answer()
+
+    async def _connect(self, endpoint: Endpoint) -> Connection:
         self._check_open()
-        connection = await self._pool.take(endpoint, request, timeouts)
+        # A broken connection would leave a write with an unknown outcome, and use up the one attempt of a probe.
+        idle = self._pool.take_idle(endpoint, must_work=self._request.is_write or self._is_probe)
+        return idle or await endpoint.connect(self._driver, Timeouts(self._deadline, self._silence(endpoint)))
+
+    async def _exchange(self, endpoint: Endpoint, connection: Connection, request: Request) -> Response:
         try:
+            connection.use_driver(self._driver)
+            if request.wait:
+                self._pool.note_poll(endpoint, connection)
             if self._scope:
                 self._scope.connection = connection
                 self._check_open()
             headers = endpoint.headers
             if request.is_write:
-                self._write_id = self._write_id or await self._pool.write_ids.next(endpoint, connection, timeouts)
                 headers += f"x-concord-write-id: {self._write_id}\r\n"
                 self._open_writes += 1
-            timeouts.silence += request.wait
-            self.response = await connection.exchange(request.encode(endpoint.base_path, headers), timeouts)
+            timeouts = Timeouts(self._deadline, self._silence(endpoint) + request.wait)
+            return await connection.exchange(request.encode(endpoint.base_path, headers), timeouts)
         finally:
             if self._scope:
                 self._scope.connection = None
             self._pool.give_back(endpoint, connection)
+
+    def _read_answer(self) -> Fields:
         try:
-            return self.response.data()
+            data = self._pool.data_of(self.response)
         except Error as error:
-            if request.is_write and not error.may_have_written:
+            if self._request.is_write and not error.may_have_written:
                 self._open_writes -= 1
+            if not self._may_pass(error):
+                self._pool.breaker.close()
             raise
+        self._pool.breaker.close()
+        return data
 
     def _silence(self, endpoint: Endpoint) -> float:
         if not endpoint.is_remote:
@@ -112,30 +151,48 @@ class Call:
         if self._is_abandoned():
             # The endpoint is not at fault. The next attempt reports the cause.
             return True
-        if isinstance(failure, Error) and failure.code in _THROTTLED and not self._open_writes:
-            return False
-        self._causes[endpoint.name] = str(failure)
-        self._pool.fail_over(endpoint)
+        self._causes[endpoint] = failure
         self._failures += 1
         self._silences += isinstance(failure, TimeoutError)
-        rounds = self._failures // len(self._pool.endpoints)
-        is_forgotten = isinstance(failure, Error) and failure.details.get("reason") == "forgotten"
-        is_untrusted = isinstance(failure, ssl.SSLCertVerificationError) and len(self._pool.endpoints) == 1
-        if is_forgotten or is_untrusted or self._request.wait:
+        if not is_throttled(failure):
+            self._pool.fail_over(endpoint)
+        elif isinstance(failure, Error) and failure.code == "overloaded":
+            self._pool.choose_next(endpoint)
+        if self._is_final(failure):
             return False
-        pause = min(0.005 * rounds**2, _PAUSE_SECONDS_MAX) * random.uniform(0.5, 1)
-        await self._pool.driver.sleep(max(min(pause, self._deadline - time.monotonic()), 0))
-        return time.monotonic() < self._deadline
+        rounds = self._failures // len(self._pool.endpoints)
+        pause = max(min(0.005 * rounds**2, _PAUSE_SECONDS_MAX) * random.uniform(0.5, 1), retry_after(failure))
+        await self._driver.sleep(max(min(pause, self._deadline - steady_clock()), 0))
+        if steady_clock() < self._deadline and not (self._is_probe and rounds):
+            return True
+        if not is_throttled(failure):
+            self._pool.breaker.open(self._give_up(failure), steady_clock() - self._started if self._is_probe else 0)
+        return False
 
-    def _give_up(self, endpoint: Endpoint, failure: Exception) -> Error:
-        self._causes[endpoint.name] = str(failure)
-        causes = "; ".join(f"{name}: {cause}" for name, cause in self._causes.items())
-        if self._silences and endpoint.is_remote:
+    def _is_final(self, failure: Exception) -> bool:
+        """Whether the call ends before its timeout."""
+        if self._request.wait:
+            return True
+        if not isinstance(failure, Error):
+            return isinstance(failure, ssl.SSLCertVerificationError) and len(self._pool.endpoints) == 1
+        if is_forgotten(failure):
+            return True
+        if is_throttled(failure):
+            # Another node may have room, but a quota is the same on all.
+            has_alternative = failure.code == "overloaded" and self._failures < len(self._pool.endpoints)
+            return not (self._open_writes or has_alternative or self._request.outlasts_throttling)
+        return sum(map(is_outdated, self._causes.values())) == len(self._pool.endpoints)
+
+    def _give_up(self, failure: Exception) -> Error:
+        causes = "; ".join(f"{endpoint.name}: {cause}" for endpoint, cause in self._causes.items()) or str(failure)
+        if self._silences and self._pool.endpoint.is_remote:
             causes += " (a node is also silent while it waits for a quorum)"
         if self._open_writes:
             details = failure.details if isinstance(failure, OutcomeUnknown) else None
             return OutcomeUnknown("outcome_unknown", f"the write may have been applied; {causes}", details)
         if isinstance(failure, Unavailable):
             return Unavailable(failure.code, failure.message, failure.details)
+        if isinstance(failure, Error) and all(map(is_outdated, self._causes.values())):
+            return Error(failure.code, failure.message, failure.details)
         code = "timeout" if isinstance(failure, TimeoutError) else "unreachable"
         return Unavailable(code, f"no answer from {causes}")

@@ -6,13 +6,13 @@ import os
 import select
 import socket
 import ssl
-import time
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 import httptools
 
 from .._drivers import Driver, TimedOut
+from .._times import steady_clock
 from .messages import Response
 
 RESPONSE_BYTES_MAX = 512 << 20
@@ -28,7 +28,7 @@ class Timeouts:
     silence: float
 
     def next_wait(self) -> float:
-        left = self.deadline - time.monotonic()
+        left = self.deadline - steady_clock()
         if left <= 0:
             raise TimedOut("timed out")
         return min(left, self.silence)
@@ -48,24 +48,31 @@ class Endpoint(Protocol):
 
 
 class _Parts:
-    """Collects a response for the parser. Methods of built-in types are its fastest callbacks."""
+    """Collects a response from its parser. Methods of built-in types are its fastest callbacks."""
 
     def __init__(self) -> None:
         self.headers: dict[bytes, bytes] = {}
         self.chunks: list[bytes] = []
-        self.is_complete = False
         self.on_header = self.headers.__setitem__
         self.on_body = self.chunks.append
+        self.response: Response | None = None
+        # Whether the connection is to be closed, or has more than the response.
+        self.is_last = False
+        callbacks: Any = self
+        self.parser = httptools.HttpResponseParser(callbacks)
+
+    def on_message_begin(self) -> None:
+        if self.response:
+            self.is_last = True
 
     def on_message_complete(self) -> None:
-        self.is_complete = True
-
-    def take(self, status: int) -> Response:
-        response = Response(status, self.headers.copy(), b"".join(self.chunks))
+        status = self.parser.get_status_code()
+        # Any number of interim responses can come first.
+        if status >= 200 and self.response is None:
+            self.response = Response(status, self.headers.copy(), b"".join(self.chunks))
+            self.is_last = not self.parser.should_keep_alive()
         self.headers.clear()
         self.chunks.clear()
-        self.is_complete = False
-        return response
 
 
 class Connection:
@@ -74,13 +81,15 @@ class Connection:
         self._driver = driver
         self._pid = os.getpid()
         self._parts = _Parts()
-        callbacks: Any = self._parts
-        self._parser = httptools.HttpResponseParser(callbacks)
         self.is_reusable = True
         sock.setblocking(False)
 
     def __del__(self) -> None:
         self._socket.close()
+
+    def use_driver(self, driver: Driver) -> None:
+        """An idle connection can go from a task to a thread, and back."""
+        self._driver = driver
 
     async def connect(self, address: Any, timeouts: Timeouts) -> None:
         code = self._socket.connect_ex(address)
@@ -103,9 +112,9 @@ class Connection:
     async def exchange(self, request: bytes, timeouts: Timeouts) -> Response:
         self.is_reusable = False
         await self._send(request, timeouts)
-        await self._receive(timeouts)
-        response = self._parts.take(self._parser.get_status_code())
-        self.is_reusable = b"close" not in (response.headers.get(b"connection"), response.headers.get(b"Connection"))
+        response = await self._receive(timeouts)
+        self._parts.response = None
+        self.is_reusable = not self._parts.is_last
         return response
 
     async def _send(self, request: bytes, timeouts: Timeouts) -> None:
@@ -122,9 +131,9 @@ class Connection:
             if rest:
                 await self._wait(select.POLLOUT, timeouts)
 
-    async def _receive(self, timeouts: Timeouts) -> None:
+    async def _receive(self, timeouts: Timeouts) -> Response:
         size = 0
-        while not self._parts.is_complete:
+        while self._parts.response is None:
             await self._wait(select.POLLIN, timeouts)
             try:
                 received = self._socket.recv(_READ_BYTES)
@@ -136,12 +145,13 @@ class Connection:
             if size > RESPONSE_BYTES_MAX:
                 raise ConnectionError(f"the answer exceeds {RESPONSE_BYTES_MAX} bytes")
             try:
-                self._parser.feed_data(received)
+                self._parts.parser.feed_data(received)
             except httptools.HttpParserCallbackError as error:
                 # The parser wraps what a signal handler raises in a callback, such as KeyboardInterrupt.
                 raise error.__context__ or error from None
             except (httptools.HttpParserError, httptools.HttpParserUpgrade):
                 raise ConnectionError("the answer is not HTTP/1: check the port, and http or https") from None
+        return self._parts.response
 
     async def _wait(self, event: int, timeouts: Timeouts) -> None:
         if not await self._driver.is_ready(self._socket.fileno(), event, timeouts.next_wait()):

@@ -1,11 +1,14 @@
 """Requests and responses of the HTTP API."""
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from urllib.parse import quote
 
-from .._errors import Error, OutcomeUnknown, from_server
+from .._errors import Error, OutcomeUnknown, Unavailable, from_server
 from .._values import Fields, text
+
+# Proxies commonly end a request after 50 or 60 seconds of silence, and nginx then avoids its node.
+POLL_SECONDS_MAX = 20
 
 _encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 # Unlike `json.loads`, it does not search for white space around the answer.
@@ -17,6 +20,14 @@ def segment(name: str, what: str) -> str:
     if not text(name, what):
         raise Error("invalid_request", f"{what} must not be empty")
     return quote(name, safe=":")
+
+
+def _check_unicode(body: Fields) -> None:
+    try:
+        json.dumps(body, ensure_ascii=False).encode("utf-16", "surrogatepass").decode("utf-16")
+    except UnicodeError:
+        message = "a str has a lone surrogate, which is not Unicode: replace it, or store bytes"
+        raise Error("invalid_value", message) from None
 
 
 @dataclass(slots=True, repr=False)
@@ -33,13 +44,28 @@ class Request:
     wait: float = 0
     # Replaces the timeout of the handle.
     timeout: float | None = None
+    # Replaces a new write id.
+    write_id: str | None = None
+    # Whether it tries each endpoint only once.
+    is_probe: bool = False
+    # Whether it is a probe while an outage is known.
+    fails_fast: bool = False
+    # Whether it is repeated until its timeout after `rate_limited` and `overloaded` too.
+    outlasts_throttling: bool = False
+    _content: str = field(init=False, default="")
+
+    def __post_init__(self) -> None:
+        if self.body is not None:
+            self._content = _encode(self.body)
+            if "\\ud" in self._content:
+                _check_unicode(self.body)
 
     def encode(self, base_path: str, headers: str) -> bytes:
         head = f"{self.method} {base_path}/api/v1{self.path} HTTP/1.1\r\n{headers}"
         if self.body is None:
             return f"{head}\r\n".encode()
         # The text is ASCII, so its length is that of its bytes.
-        body = _encode(self.body)
+        body = self._content
         return f"{head}content-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode()
 
 
@@ -49,8 +75,8 @@ class Response:
     headers: dict[bytes, bytes]
     body: bytes
 
-    def data(self) -> Fields:
-        """Returns the data of a success, or raises the error."""
+    def data(self, has_answered: bool) -> Fields:
+        """Returns the data of a success, or raises the error. `has_answered`: a node has answered at this address."""
         try:
             answer, _ = _decode(self.body.decode())
             if self.status == 200:
@@ -59,7 +85,7 @@ class Response:
             found = answer["error"]
             error = from_server(found["code"], found["message"], dict(found["details"]))
         except (ValueError, KeyError, TypeError):
-            raise self._foreign() from None
+            raise self._foreign(has_answered) from None
         raise error
 
     def revision(self) -> int | None:
@@ -68,12 +94,15 @@ class Response:
                 return int(value)
         return None
 
-    def _foreign(self) -> Error:
+    def _foreign(self, has_answered: bool) -> Error:
         """Returns the error for the answer of a proxy, or of another program."""
         message = f"the answer with HTTP status {self.status} is not one of Concord"
         details = {"status": self.status}
         if self.status in (413, 414, 431):
             return Error("invalid_request", "the request is too large for the server or its proxy", details)
-        if 300 <= self.status < 500:
-            return Error("bad_response", f"{message}: check the endpoint", details)
-        return OutcomeUnknown("bad_response", message, details)
+        # A proxy does not forward what it rejects. It may have done so before its timeout.
+        if not 300 <= self.status < 500 or self.status == 408:
+            return OutcomeUnknown("bad_response", message, details)
+        if has_answered:
+            return Unavailable("bad_response", f"{message}: check the proxy", details)
+        return Error("bad_response", f"{message}: check the endpoint", details)

@@ -1,11 +1,15 @@
 """What a handle has in one process: its connections, the endpoint that it uses, and its write ids."""
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from typing import Protocol
 
-from .._drivers import Driver, Operation
-from .connection import Connection, Endpoint, Timeouts
-from .messages import Request
+from .._drivers import Driver
+from .._errors import Error, is_outdated
+from .._values import Fields
+from .breaker import Breaker
+from .connection import Connection, Endpoint
+from .messages import Response
 from .semaphore import Semaphore
 from .write_ids import WriteIds
 
@@ -14,32 +18,58 @@ REQUESTS_MAX = 64
 _CONFLICT_QUEUES = 32
 
 
+class Held(Protocol):
+    """A lease that the handle has to release."""
+
+    def end(self) -> bool:
+        """Stops the renewals at once. Returns whether the caller is the one to revoke it."""
+
+    async def revoke(self, driver: Driver, timeout: float) -> bool:
+        """Tells the store. Returns false if that says that the lease held nothing any more."""
+
+
 class Pool:
     def __init__(self, driver: Driver, endpoints: Sequence[Endpoint]) -> None:
         self.pid = os.getpid()
-        self.driver = driver
         self.endpoints = endpoints
         self.endpoint = endpoints[0]
+        # From the start of `close` on, which first releases the leases.
+        self.is_closing = False
         self.is_closed = False
+        # Until then, a foreign answer probably means a wrong address.
+        self.has_answered = False
+        self.breaker = Breaker()
         self.write_ids = WriteIds()
         self.requests = Semaphore(driver, REQUESTS_MAX)
         self.conflicts = [Semaphore(driver, 1) for _ in range(_CONFLICT_QUEUES)]
-        # What `close` of the handle has to release.
-        self.releases: set[Callable[[], Operation[object]]] = set()
+        self.leases: set[Held] = set()
         # Threads change these only by single operations, which are atomic.
         self._idle: dict[Endpoint, list[Connection]] = {endpoint: [] for endpoint in endpoints}
         self._polls: dict[Connection, Endpoint] = {}
 
-    async def take(self, endpoint: Endpoint, request: Request, timeouts: Timeouts) -> Connection:
-        connection = self._take_idle(endpoint)
-        if connection and request.is_write and connection.is_broken():
+    def take_idle(self, endpoint: Endpoint, must_work: bool = False) -> Connection | None:
+        try:
+            connection = self._idle[endpoint].pop()
+        except IndexError:
+            return None
+        if must_work and connection.is_broken():
             connection.close()
-            connection = None
             self._disconnect(endpoint)
-        connection = connection or await endpoint.connect(self.driver, timeouts)
-        if request.wait:
-            self._polls[connection] = endpoint
+            return None
         return connection
+
+    def note_poll(self, endpoint: Endpoint, connection: Connection) -> None:
+        self._polls[connection] = endpoint
+
+    def data_of(self, response: Response) -> Fields:
+        try:
+            data = response.data(self.has_answered)
+        except Error as error:
+            # Only the errors of a node have this detail.
+            self.has_answered |= "retryable" in error.details and not is_outdated(error)
+            raise
+        self.has_answered = True
+        return data
 
     def give_back(self, endpoint: Endpoint, connection: Connection) -> None:
         self._polls.pop(connection, None)
@@ -53,10 +83,16 @@ class Pool:
 
     def fail_over(self, failed: Endpoint) -> None:
         self._disconnect(failed)
-        if self.endpoint is failed and len(self.endpoints) > 1:
-            self.endpoint = self.endpoints[(self.endpoints.index(failed) + 1) % len(self.endpoints)]
+        if self.choose_next(failed):
             # A long poll cannot tell a silent server from one without news.
             self._interrupt_polls(failed)
+
+    def choose_next(self, used: Endpoint) -> bool:
+        """Returns false if there is no other endpoint, or if another call has changed it already."""
+        if self.endpoint is not used or len(self.endpoints) == 1:
+            return False
+        self.endpoint = self.endpoints[(self.endpoints.index(used) + 1) % len(self.endpoints)]
+        return True
 
     def close(self) -> None:
         self.is_closed = True
@@ -68,16 +104,10 @@ class Pool:
         for endpoint in self.endpoints:
             self._disconnect(endpoint)
 
-    def _take_idle(self, endpoint: Endpoint) -> Connection | None:
-        try:
-            return self._idle[endpoint].pop()
-        except IndexError:
-            return None
-
     def _disconnect(self, endpoint: Endpoint) -> None:
         # Another store may answer next.
         self.write_ids.forget_position()
-        while connection := self._take_idle(endpoint):
+        while connection := self.take_idle(endpoint):
             connection.close()
 
     def _interrupt_polls(self, endpoint: Endpoint) -> None:

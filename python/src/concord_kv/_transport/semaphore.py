@@ -1,45 +1,54 @@
-"""A fair semaphore that threads, greenlets and the tasks of several event loops can share."""
+"""A fair semaphore that threads, greenlets and the tasks of several event loops can share.
+
+A signal handler can raise an exception between any two lines, also just before a release. So each permit names its
+holder, and expires.
+"""
 
 import threading
 from collections import OrderedDict
 
 from .._drivers import Driver, Flag
+from .._times import steady_clock
 
 
 class Semaphore:
     def __init__(self, driver: Driver, permits: int) -> None:
         self._driver = driver
-        self._free = permits
-        self._waiters: OrderedDict[Flag, None] = OrderedDict()
+        self._permits = permits
+        # With the times at which their permits expire.
+        self._holders: dict[object, float] = {}
+        self._waiters: OrderedDict[object, tuple[Flag, float]] = OrderedDict()
         # Reentrant, because a signal handler may use the store.
         self._lock = threading.RLock()
 
-    async def acquire(self, timeout: float) -> bool:
+    async def acquire(self, holder: object, timeout: float, expires_at: float) -> bool:
+        """Returns whether the holder has a permit. Call `release` after any result, also after an exception."""
         with self._lock:
-            if self._free > 0:
-                self._free -= 1
+            if len(self._holders) < self._permits and not self._waiters:
+                self._holders[holder] = expires_at
                 return True
-            waiter = self._driver.flag()
-            self._waiters[waiter] = None
-        try:
-            await waiter.wait(timeout)
-        except BaseException:
-            if self._leave(waiter):
-                self.release()
-            raise
-        return self._leave(waiter)
+            admitted = self._driver.flag()
+            self._waiters[holder] = admitted, expires_at
+            self._drop_expired()
+            self._admit()
+        await admitted.wait(timeout)
+        return holder in self._holders
 
-    def release(self) -> None:
+    def release(self, holder: object) -> None:
         with self._lock:
-            if not self._waiters:
-                self._free += 1
-                return
-            waiter, _ = self._waiters.popitem(last=False)
-        waiter.set()
+            self._holders.pop(holder, None)
+            if self._waiters:
+                self._waiters.pop(holder, None)
+                self._admit()
 
-    def _leave(self, waiter: Flag) -> bool:
-        """Returns whether the waiter was given a permit."""
-        with self._lock:
-            has_permit = waiter not in self._waiters
-            self._waiters.pop(waiter, None)
-            return has_permit
+    def _drop_expired(self) -> None:
+        now = steady_clock()
+        for holder, expires_at in self._holders.copy().items():
+            if expires_at < now:
+                self._holders.pop(holder, None)
+
+    def _admit(self) -> None:
+        while self._waiters and len(self._holders) < self._permits:
+            holder, (admitted, expires_at) = self._waiters.popitem(last=False)
+            self._holders[holder] = expires_at
+            admitted.set()

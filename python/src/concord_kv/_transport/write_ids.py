@@ -2,14 +2,14 @@
 
 import itertools
 import os
-import time
 
-from .._errors import Error, NotFound
-from .connection import Connection, Endpoint, Timeouts
+from .._errors import outdated
+from .._times import steady_clock
+from .._values import Fields
 from .messages import Request
 
 _POSITION_AGE_SECONDS_MAX = 2
-_READ_POSITION = Request("GET", "/write-position")
+READ_POSITION = Request("GET", "/write-position")
 
 
 class WriteIds:
@@ -19,23 +19,17 @@ class WriteIds:
         self._position = 0
         self._fresh_until = 0.0
 
-    async def next(self, endpoint: Endpoint, connection: Connection, timeouts: Timeouts) -> str:
-        now = time.monotonic()
-        if now >= self._fresh_until:
-            self._position = await _read_position(endpoint, connection, timeouts)
-            self._fresh_until = now + _POSITION_AGE_SECONDS_MAX
-        return f"{self._position}-{self._random}{next(self._numbers):016x}"
+    def needs_position(self) -> bool:
+        return steady_clock() >= self._fresh_until
+
+    def note_position(self, answer: Fields) -> None:
+        if answer["position"] is None:
+            raise outdated("the cluster is too old for this package: upgrade all nodes to 0.7 or newer")
+        self._position = int(answer["position"])
+        self._fresh_until = steady_clock() + _POSITION_AGE_SECONDS_MAX
 
     def forget_position(self) -> None:
         self._fresh_until = 0.0
 
-
-async def _read_position(endpoint: Endpoint, connection: Connection, timeouts: Timeouts) -> int:
-    response = await connection.exchange(_READ_POSITION.encode(endpoint.base_path, endpoint.headers), timeouts)
-    try:
-        position = response.data()["position"]
-    except NotFound:
-        position = None
-    if position is None:
-        raise Error("unsupported", f"{endpoint.name} is too old for this package: upgrade all nodes to 0.7 or newer")
-    return int(position)
+    def next(self) -> str:
+        return f"{self._position}-{self._random}{next(self._numbers):016x}"

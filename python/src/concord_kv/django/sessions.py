@@ -17,6 +17,8 @@ from .._drivers.threads import Threads
 
 # An expired session stays for this long without data, because its request may save it again.
 _EXPIRED_SECONDS = 60
+# The longest TTL of the store is 100 years.
+_TTL_SECONDS_MAX = 100 * 365 * 86400
 
 
 @functools.lru_cache(maxsize=8)
@@ -77,7 +79,7 @@ class SessionStore(SessionBase):
             raise UpdateError
         age = self.get_expiry_age()
         value = self.encode(data) if age > 0 else None
-        ttl = age if age > 0 else _EXPIRED_SECONDS
+        ttl = min(age, _TTL_SECONDS_MAX) if age > 0 else _EXPIRED_SECONDS
         try:
             _db().put(self._key(session_key), value, ttl=ttl, absent=must_create, present=not must_create)
         except ConditionFailed:

@@ -5,17 +5,31 @@ from limits.storage.base import TimestampedSlidingWindow
 
 from .._drivers.threads import Threads, finish
 from .._errors import Error
+from .._times import Duration
 from ._windows import KEY_PREFIX_DEFAULT, Windows
 
 
 class ConcordStorage(Storage, MovingWindowSupport, SlidingWindowCounterSupport, TimestampedSlidingWindow):
-    """Keeps its keys under `key_prefix`. `reset` deletes only those."""
+    """Keeps the windows of `limits`. Once an outage is known, its calls fail quickly.
+
+    Args:
+        wrap_exceptions: Whether errors become a `StorageError` of `limits`.
+        key_prefix: The start of all its keys. `reset` deletes only those.
+        timeout: How long each call may take. The default is `CONCORD_TIMEOUT`, or 10 seconds.
+    """
 
     STORAGE_SCHEME = ["concord", "concord+https"]
 
-    def __init__(self, uri: str, wrap_exceptions: bool = False, key_prefix: str = KEY_PREFIX_DEFAULT) -> None:
+    def __init__(
+        self,
+        uri: str,
+        wrap_exceptions: bool = False,
+        key_prefix: str = KEY_PREFIX_DEFAULT,
+        *,
+        timeout: Duration | None = None,
+    ) -> None:
         super().__init__(uri, wrap_exceptions=wrap_exceptions)
-        self._windows = Windows(uri, key_prefix, Threads())
+        self._windows = Windows(uri, key_prefix, timeout, Threads())
 
     @property
     def base_exceptions(self) -> type[Exception]:

@@ -10,6 +10,7 @@ The keys of a limit begin with `PREFIX#NAME#`:
 Moving and sliding windows use the clocks of the clients, as `limits` itself does.
 """
 
+import dataclasses
 import hashlib
 import math
 import time
@@ -21,6 +22,8 @@ from .._drivers import Driver
 from .._errors import Error
 from .._operations import keys
 from .._operations.conflicts import Conflict, until_committed
+from .._times import Duration, seconds
+from .._transport.messages import Request
 from .._values import Fields
 
 KEY_PREFIX_DEFAULT = "@limits"
@@ -29,8 +32,12 @@ _MICROSECONDS = 1_000_000
 
 
 class Windows:
-    def __init__(self, uri: str, key_prefix: str, driver: Driver) -> None:
-        self._client = Client(_settings.of_uri(uri.removeprefix("async+")), driver)
+    def __init__(self, uri: str, key_prefix: str, timeout: Duration | None, driver: Driver) -> None:
+        settings = _settings.of_uri(uri.removeprefix("async+"))
+        if timeout is not None:
+            settings = dataclasses.replace(settings, timeout=seconds(timeout))
+        # A request of the application waits for each call.
+        self._client = Client(settings, driver, fails_fast=True)
         # With `#`, no prefix contains the keys of another one.
         self._prefix = f"{key_prefix}#"
 
@@ -43,7 +50,7 @@ class Windows:
 
     async def check(self) -> bool:
         try:
-            await keys.find(self._client, self._prefix)
+            await self._client.send(Request("POST", "/kv/bulk/get", {"keys": [self._prefix]}, is_probe=True))
         except Error:
             return False
         return True

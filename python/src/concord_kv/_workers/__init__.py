@@ -1,0 +1,1 @@
+"""Runs the application's functions for jobs. The requests of a worker are in `_operations`."""
