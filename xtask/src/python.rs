@@ -8,12 +8,17 @@ use crate::args::Args;
 use crate::dist::write;
 use crate::{Failure, cluster, shell};
 
+/// The interpreter, unless `--python` names another one.
+const PYTHON: &str = "python3";
+
 /// The `test python` command.
 pub(crate) fn command(mut args: Args, shows_output: bool) -> Result<(), Failure> {
     let program = args.file("--program")?;
+    let python = args.file("--python")?;
     let filter = args.word();
     args.finish()?;
-    test(program, filter.as_deref(), shows_output)
+    let python = python.as_deref().unwrap_or(Path::new(PYTHON));
+    test_with(python, program, filter.as_deref(), shows_output)
 }
 
 /// Runs the tests with this program, or with the debug build. Without a filter, it also checks the types.
@@ -22,7 +27,16 @@ pub(crate) fn test(
     filter: Option<&str>,
     shows_output: bool,
 ) -> Result<(), Failure> {
-    let tools = install("test")?;
+    test_with(Path::new(PYTHON), program, filter, shows_output)
+}
+
+fn test_with(
+    python: &Path,
+    program: Option<PathBuf>,
+    filter: Option<&str>,
+    shows_output: bool,
+) -> Result<(), Failure> {
+    let tools = install(python, "test")?;
     let program = program.map_or_else(|| cluster::build(false), Ok)?;
     link(&program, &tools)?;
     let mut pytest = module(&tools, "pytest");
@@ -39,12 +53,16 @@ pub(crate) fn test(
         return shell::run(pytest.args(["-k", filter]));
     }
     shell::run(&mut pytest)?;
+    // The requirements leave it out for Python 3.10, which lacks the types of Django.
+    if !tools.join("mypy").exists() {
+        return Ok(());
+    }
     shell::run(module(&tools, "mypy").arg("--strict"))
 }
 
 /// Returns the command of the benchmark, with this program or with a release build.
 pub(crate) fn benchmark(program: Option<PathBuf>) -> Result<Command, Failure> {
-    let tools = install("bench")?;
+    let tools = install(Path::new(PYTHON), "bench")?;
     link(&program.map_or_else(|| cluster::build(true), Ok)?, &tools)?;
     let mut command = Command::new(tools.join("python"));
     command.arg(shell::root().join("benches/python/compare.py"));
@@ -65,7 +83,7 @@ fn link(program: &Path, tools: &Path) -> Result<(), Failure> {
 /// Writes the wheels of the package and of this program into a directory. It compiles nothing, so the wheel has the same
 /// program as the archive.
 pub(crate) fn wheels(program: &Path, dist: &Path) -> Result<(), Failure> {
-    let tools = install("dist")?;
+    let tools = install(Path::new(PYTHON), "dist")?;
     let mut pip = module(&tools, "pip");
     pip.args([
         "wheel",
@@ -89,10 +107,10 @@ pub(crate) fn wheels(program: &Path, dist: &Path) -> Result<(), Failure> {
             .args(["pep517", "write-dist-info", "--metadata-directory"])
             .arg(&staged),
     )?;
-    let library = shell::output(Command::new("getconf").arg("GNU_LIBC_VERSION"))?;
+    let versions = shell::output(Command::new("readelf").arg("--version-info").arg(program))?;
     write(
         &staged.join(format!("{name}.dist-info/WHEEL")),
-        &wheel_file(&library)?,
+        &wheel_file(&versions)?,
     )?;
     shell::run(
         module(&tools, "wheel")
@@ -103,30 +121,36 @@ pub(crate) fn wheels(program: &Path, dist: &Path) -> Result<(), Failure> {
     shell::remove(&staged)
 }
 
-/// Returns the description of a wheel that pip refuses on a system with an older C library than this one.
-fn wheel_file(library: &str) -> Result<String, Failure> {
-    let version = library.trim().strip_prefix("glibc ");
-    let version = version.ok_or_else(|| format!("the wheel needs glibc, not {library}"))?;
-    let version: Vec<&str> = version.split('.').take(2).collect();
-    let platform = format!("manylinux_{}_{}", version.join("_"), std::env::consts::ARCH);
+/// Returns the description of a wheel that pip refuses if the C library lacks one of these versions of symbols.
+fn wheel_file(versions: &str) -> Result<String, Failure> {
+    let minor =
+        |word: &str| -> Option<u32> { word.strip_prefix("GLIBC_2.")?.split('.').next()?.parse().ok() };
+    let newest = versions.split_whitespace().filter_map(minor).max();
+    let newest = newest.ok_or_else(|| "the wheel needs a program that uses glibc".to_owned())?;
+    let platform = format!("manylinux_2_{newest}_{}", std::env::consts::ARCH);
     Ok(format!(
         "Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\nTag: py3-none-{platform}\n"
     ))
 }
 
 /// Installs the requirements of this name unless they are unchanged, and returns the directory of their programs.
-fn install(name: &str) -> Result<PathBuf, Failure> {
+fn install(python: &Path, name: &str) -> Result<PathBuf, Failure> {
     let list = shell::root().join(format!("python/requirements-{name}.txt"));
     let wanted =
         fs::read_to_string(&list).map_err(|error| format!("cannot read {}: {error}", list.display()))?;
-    let environment = shell::root().join(shell::target()).join(format!("python-{name}"));
+    let version = shell::output(Command::new(python).arg("--version"))?;
+    let version = version.trim().trim_start_matches("Python ");
+    let environment = shell::root()
+        .join(shell::target())
+        .join(format!("python-{version}-{name}"));
     let tools = environment.join("bin");
     let installed = environment.join("installed.txt");
-    if fs::read_to_string(&installed).is_ok_and(|found| found == wanted) {
+    // The link dangles if its interpreter is gone.
+    if tools.join("python").exists() && fs::read_to_string(&installed).is_ok_and(|found| found == wanted) {
         return Ok(tools);
     }
     shell::run(
-        Command::new("python3")
+        Command::new(python)
             .args(["-m", "venv", "--clear"])
             .arg(&environment),
     )?;
@@ -162,11 +186,12 @@ mod tests {
 
     #[test]
     fn the_wheel_names_the_c_library_that_it_needs() {
+        let versions = "Name: GLIBC_2.4  Flags: none\nName: GLIBC_2.34  Flags: none\nName: GLIBC_2.2.5";
         assert!(
-            wheel_file("glibc 2.36\n")
+            wheel_file(versions)
                 .unwrap()
-                .contains("Tag: py3-none-manylinux_2_36_")
+                .contains("Tag: py3-none-manylinux_2_34_")
         );
-        assert!(wheel_file("musl 1.2").is_err());
+        assert!(wheel_file("No version information found in this file.").is_err());
     }
 }

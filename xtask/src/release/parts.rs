@@ -29,6 +29,11 @@ pub(super) const PARTS: &[Part] = &[
         "python3",
     ),
     part(
+        "python-proxies",
+        "system-tests/python/run NEW proxies",
+        "python3 nginx haproxy",
+    ),
+    part(
         "generated-python",
         "system-tests/clients/generated/run NEW python",
         "python3",
