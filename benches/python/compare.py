@@ -32,6 +32,7 @@ ROWS: dict[str, tuple[int, int, dict[str, Work]]] = {
     ),
     "put": (8, 1000, {"Concord": stores.put_concord, "diskcache": stores.put_diskcache}),
     "jobs": (4, 1000, {"Concord": stores.jobs_concord, "huey": stores.jobs_huey, "Dramatiq": stores.jobs_dramatiq}),
+    "batches": (4, 1000, {"Concord": stores.batches_concord, "huey": stores.jobs_huey}),
 }
 
 

@@ -6,6 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from multiprocessing.sharedctypes import Synchronized
 from multiprocessing.synchronize import Barrier, Event
 
@@ -20,6 +21,7 @@ VALUE = "v" * 100
 KEYS = 100
 # The default of Concord and of Dramatiq.
 THREADS = 8
+BATCH = 100
 
 
 @dataclass
@@ -68,9 +70,9 @@ class Run:
         assert all(get(key) == value for key, value in dict(writes).items())
         return ended
 
-    def jobs(self, enqueue: Callable, start_workers: Callable, is_empty: Callable) -> float:
+    def jobs(self, enqueue: Callable, start_workers: Callable, is_empty: Callable, batch: int = 1) -> float:
         self.start.wait()
-        for _ in range(self.count):
+        for _ in range(self.count // batch):
             enqueue()
         start_workers()
         self.has_run_all_jobs.wait()
@@ -105,13 +107,18 @@ def put_diskcache(run: Run) -> float:
     return run.puts(cache.set, cache.get)
 
 
-def jobs_concord(run: Run) -> float:
+def batches_concord(run: Run) -> float:
+    return jobs_concord(run, BATCH)
+
+
+def jobs_concord(run: Run, batch: int = 1) -> float:
     db = run.concord()
     queue = db.queue("empty")
     queue.worker(concurrency=THREADS)(run.job)
     stop = threading.Event()
     worker = threading.Thread(target=db.run, args=(stop,))
-    ended = run.jobs(lambda: queue.enqueue(None), worker.start, lambda: not db.scan("@queue:empty#job#", limit=1))
+    enqueue = partial(queue.enqueue, None) if batch == 1 else partial(queue.enqueue_many, [None] * batch)
+    ended = run.jobs(enqueue, worker.start, lambda: not db.scan("@queue:empty#job#", limit=1), batch)
     stop.set()
     worker.join()
     return ended
