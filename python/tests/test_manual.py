@@ -42,6 +42,22 @@ def test_the_short_examples_of_the_guide_run_in_their_order(db):
     assert db.get("sent") == 1
 
 
+def test_the_examples_of_the_page_on_jobs_run_in_their_order(db):
+    module, *others, _ = examples("docs/guide/python-jobs.md")
+    with Script([module, *others, "print(db.run_until_idle())"]) as example:
+        assert example.result().splitlines() == ["dropped", "sending to ada", "POST https://example.org", "2"]
+    assert [job.id for job in db.queue("pages").jobs()] == ["home"]
+
+
+def test_the_example_of_a_test_passes(pytester, monkeypatch):
+    module, *_, test = examples("docs/guide/python-jobs.md")
+    pytester.makepyfile(shop=module, test_shop=test)
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.chdir(pytester.path)
+    pytester.runpytest_subprocess("-p", "concord_kv.pytest_plugin").assert_outcomes(passed=1)
+    assert not (pytester.path / "data").exists()
+
+
 def order(address):
     with contextlib.closing(http.client.HTTPConnection(address, timeout=PATIENCE)) as connection:
         try:
