@@ -167,20 +167,28 @@ def test_after_the_grace_period_a_job_returns_uncounted(either, mail, grace, cap
 
 def test_a_process_that_exits_beside_its_worker_returns_the_job_uncounted(mail, script):
     id = mail.enqueue(1)
-    reloaded = script("""
+    reloaded = script(
+        """
         import threading
         started = threading.Event()
         db.queue("mail").worker(ttl=3600)(lambda job: (started.set(), threading.Event().wait()))
-        threading.Thread(target=db.run, args=[threading.Event()], daemon=True).start()
+        worker = threading.Thread(target=db.run, args=[threading.Event()], kwargs={"grace": 0}, daemon=True)
+        worker.start()
         started.wait()
         sys.exit(3)
-    """)
+    """,
+        before="""
+        import atexit, threading
+        # This runs after the handler of the package, and gives the worker all the time to take the job again.
+        atexit.register(lambda: worker.join())
+    """,
+    )
     assert reloaded.wait(PATIENCE) == 3
     wait_for(lambda: mail.get(id).state == "waiting")
     assert mail.get(id).attempts == 0
 
 
-@pytest.mark.parametrize("ends_by", ["run", "close"])
+@pytest.mark.parametrize("ends_by", ["run", "close", "both"])
 async def test_a_cancelled_scope_of_anyio_releases_all_queues(db, directory, ends_by):
     adb = aio.open(directory, timeout=PATIENCE)
     for name in "abc":
@@ -190,9 +198,15 @@ async def test_a_cancelled_scope_of_anyio_releases_all_queues(db, directory, end
     def all_are(state):
         return asyncio.to_thread(wait_for, lambda: all(db.queue(name).get("job").state == state for name in "abc"))
 
+    async def run_and_close():
+        async with adb:
+            await adb.run(asyncio.Event())
+
     async with anyio.create_task_group() as group:
         if ends_by == "run":
             group.start_soon(adb.run, asyncio.Event())
+        elif ends_by == "both":
+            group.start_soon(run_and_close)
         else:
             run = asyncio.create_task(adb.run(asyncio.Event(), grace=0))
         await all_are("running")
@@ -202,7 +216,7 @@ async def test_a_cancelled_scope_of_anyio_releases_all_queues(db, directory, end
     await all_are("waiting")
     if ends_by == "close":
         await run
-    assert [(status.workers, status.waiting) for status in db.queues()] == [(0, 1)] * 3
+    await asyncio.to_thread(wait_for, lambda: not any(status.workers for status in db.queues()))
 
 
 def test_a_thread_of_uwsgi_without_its_option_refuses_to_work(db, mail, monkeypatch):

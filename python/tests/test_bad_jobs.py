@@ -30,6 +30,9 @@ def lose_database():
     django.db.connection.connection.close()
     query()
 
+async def leave():
+    sys.exit(2)
+
 async def ignore_cancellation():
     while True:
         try:
@@ -59,6 +62,7 @@ BAD_JOBS = {
     "hangs": ("threading.Event().wait()", "await ignore_cancellation()", "time limit"),
     "raises with a lock held": ("file = take_lock()\nraise KeyError('to')", None, "KeyError"),
     "exits": ("sys.exit(2)", None, "SystemExit: 2"),
+    "exits in a task": ("asyncio.run(leave())", "await asyncio.gather(leave())", "SystemExit: 2"),
     "blocks the loop": ("os.read(0, 1)", None, None),
     "loses its database": ("lose_database()", "await sync_to_async(lose_database)()", "closed database"),
 }

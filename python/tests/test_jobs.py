@@ -163,6 +163,16 @@ def test_a_schedule_ticks_until_it_is_deleted(db, mail):
             mail.ensure_schedule("wrong", {}, **rule)
 
 
+def test_closing_a_handle_ends_its_workers(db, directory, mail):
+    other = concord_kv.open(directory, timeout=PATIENCE)
+    other.queue("mail").worker(ttl=3600)(print)
+    run = background(other.run, threading.Event())
+    wait_for(lambda: mail.status().workers)
+    other.close()
+    assert run.result(PATIENCE) is None
+    wait_for(lambda: not mail.status().workers)
+
+
 def test_run_reports_what_cannot_work(db, mail):
     with pytest.raises(RuntimeError, match="no worker"):
         db.run()

@@ -66,6 +66,20 @@ def _find_handle(target: str, parser: argparse.ArgumentParser) -> Concord | aio.
     return handles.pop()
 
 
+def _run_loop(handle: aio.Concord, grace: float) -> None:
+    """`asyncio.run` would wait for a task that ignores its cancellation, and end at the `SystemExit` of any task."""
+    pid = os.getpid()
+    loop = asyncio.new_event_loop()
+    run = loop.create_task(handle.run(grace=grace))
+    while True:
+        try:
+            return loop.run_until_complete(run)
+        except SystemExit:
+            # Otherwise a job has started that task, and gets the exception when the loop continues.
+            if run.done() or os.getpid() != pid:
+                raise
+
+
 def _exit(status: int) -> NoReturn:
     """Python waits for its threads, and one that a job has left may never end."""
     sys.stdout.flush()
@@ -91,8 +105,7 @@ def main() -> None:
         if isinstance(handle, Concord):
             handle.run(grace=arguments.grace)
         else:
-            # `asyncio.run` would wait for a task that ignores its cancellation.
-            asyncio.new_event_loop().run_until_complete(handle.run(grace=arguments.grace))
+            _run_loop(handle, arguments.grace)
     except Error:
         # The worker has logged it.
         _exit(1)

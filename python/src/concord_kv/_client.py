@@ -34,7 +34,7 @@ class Client:
         pool = self._pool
         if pool.pid != os.getpid():
             self.use(self.settings)
-            self._pool.is_closing = self._pool.is_closed = pool.is_closing
+            self._pool.is_closed = pool.is_closed
             self._pool.has_answered = pool.has_answered
             pool.close_idle()
         return self._pool
@@ -70,22 +70,12 @@ class Client:
 
     async def close(self) -> None:
         pool = self.pool()
-        pool.is_closing = True
-        ended = [lease for lease in pool.leases.copy() if lease.end()]
-        if ended:
-            await self.driver.shield(self._revoke_and_close(ended, pool))
-        else:
-            pool.close()
+        pool.close()
+        await self.release(pool.leases.copy())
 
     async def _revoke(self, leases: list[Held], timeout: float | None) -> bool:
         timeout = timeout or min(self.settings.timeout, HURRIED_SECONDS)
         return all([await lease.revoke(self.driver, timeout) for lease in leases])
-
-    async def _revoke_and_close(self, leases: list[Held], pool: Pool) -> None:
-        try:
-            await self._revoke(leases, None)
-        finally:
-            pool.close()
 
 
 _clients: set[weakref.ref[Client]] = set()

@@ -62,11 +62,10 @@ def concord_redirect(concord_directory: Path) -> Iterator[Callable[[_Handle], _H
 def _close(client: Client) -> None:
     """Works for both kinds of handle, and needs no event loop."""
     pool = client.pool()
-    pool.is_closing = True
+    pool.close()
     for lease in pool.leases.copy():
         if lease.end():
             finish(lease.revoke(Threads(), _STOP_SECONDS))
-    pool.close()
 
 
 def _stop_program(directory: Path) -> None:

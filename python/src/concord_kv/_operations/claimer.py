@@ -9,7 +9,7 @@ from .._transport.messages import POLL_SECONDS_MAX, Request
 from .._transport.scope import Scope
 from .._values import Fields, integer
 from . import queues
-from .claims import Claim, WorkerLease
+from .claims import Claim, WorkerLease, is_exiting
 from .outages import Outage, is_outage, last_failure
 
 _CLAIM_JOBS_MAX = 128
@@ -77,7 +77,7 @@ class Claimer:
         await self._outage.pause(error)
 
     async def _live_lease(self) -> WorkerLease:
-        if self._pool.is_closing:
+        if self._pool.is_closed or (is_exiting() and self.lease):
             raise Error("closed", "the handle is closed")
         if self.lease is None or self.lease.scope.is_over():
             if self.lease and self.lease in self._pool.leases:

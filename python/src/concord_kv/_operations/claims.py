@@ -72,11 +72,19 @@ class WorkerLease(Lease):
 
 
 _unrevoked: set[WorkerLease] = set()
+_is_exiting = False
+
+
+def is_exiting() -> bool:
+    """Threads run until the very end of the process, but must take no further job."""
+    return _is_exiting
 
 
 @atexit.register
 def _return_jobs_at_exit() -> None:
     """For a worker whose thread or loop has had no time to stop, as at a reload of Django's `runserver`."""
+    global _is_exiting
+    _is_exiting = True
     for lease in _unrevoked.copy():
         if not lease.scope.is_inherited():
             lease.end()

@@ -42,7 +42,8 @@ class Lease(ABC):
 
     def renewal(self, path: str, body: Fields) -> Request:
         # The timeout leaves time to try other endpoints before the lease ends.
-        return Request("POST", path, body, is_urgent=True, timeout=min(self.client.settings.timeout, self.ttl / 2))
+        timeout = min(self.client.settings.timeout, self.ttl / 2)
+        return Request("POST", path, body, is_urgent=True, timeout=timeout, outlasts_throttling=True)
 
     async def release(self, timeout: float | None = None) -> bool:
         """Returns false if the store says that it held nothing any more. Without a timeout, it waits only briefly."""
@@ -57,7 +58,15 @@ class Lease(ABC):
         return True
 
     async def revoke(self, driver: Driver, timeout: float) -> bool:
-        request = Request("DELETE", self.path, is_write=True, is_urgent=True, timeout=timeout, outlasts_throttling=True)
+        request = Request(
+            "DELETE",
+            self.path,
+            is_write=True,
+            is_urgent=True,
+            timeout=timeout,
+            outlasts_throttling=True,
+            outlasts_close=True,
+        )
         try:
             answer = await self.client.call(request, driver=driver).run()
         except NotFound:

@@ -139,7 +139,8 @@ class Call:
         return min(_SILENCE_SECONDS, self._timeout / 3) * 2.0**rounds
 
     def _is_abandoned(self) -> bool:
-        return self._pool.is_closed or self._pool.pid != os.getpid() or bool(self._scope and self._scope.is_over())
+        is_closed = self._pool.is_closed and not self._request.outlasts_close
+        return is_closed or self._pool.pid != os.getpid() or bool(self._scope and self._scope.is_over())
 
     def _check_open(self) -> None:
         if self._is_abandoned():

@@ -38,7 +38,7 @@ class Request:
     body: Fields | None = None
     # Whether a repetition could do harm. Such a request gets a write id.
     is_write: bool = False
-    # Whether it may exceed the limit of concurrent requests, as a renewal must.
+    # Whether it may exceed the limit of concurrent requests, as those of leases and workers must.
     is_urgent: bool = False
     # How long the server may hold a long poll. The caller repeats it, because it knows how long it still waits.
     wait: float = 0
@@ -52,6 +52,8 @@ class Request:
     fails_fast: bool = False
     # Whether it is repeated until its timeout after `rate_limited` and `overloaded` too.
     outlasts_throttling: bool = False
+    # Whether a closed handle still sends it. A release can be under way when its handle is closed.
+    outlasts_close: bool = False
     _content: str = field(init=False, default="")
 
     def __post_init__(self) -> None:

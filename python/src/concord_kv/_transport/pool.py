@@ -33,8 +33,6 @@ class Pool:
         self.pid = os.getpid()
         self.endpoints = endpoints
         self.endpoint = endpoints[0]
-        # From the start of `close` on, which first releases the leases.
-        self.is_closing = False
         self.is_closed = False
         # Until then, a foreign answer probably means a wrong address.
         self.has_answered = False
