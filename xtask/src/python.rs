@@ -40,6 +40,8 @@ fn test_with(
     let program = program.map_or_else(|| cluster::build(false), Ok)?;
     link(&program, &tools)?;
     let mut pytest = module(&tools, "pytest");
+    // Many tests start an interpreter, which would compile all its imports again.
+    pytest.env_remove("PYTHONDONTWRITEBYTECODE");
     // Most tests wait, for example for the end of a lease.
     pytest.args([
         "--quiet",
