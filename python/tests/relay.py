@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import http.server
 import json
+import sys
 
 from processes import background
 
@@ -30,6 +31,11 @@ class Relay(http.server.ThreadingHTTPServer):
         # Is sent before each answer of the node.
         self.interim = b""
         background(self.serve_forever, 0.02)
+
+    def handle_error(self, *details):
+        # A worker that stops closes the connection of its claim.
+        if not isinstance(sys.exc_info()[1], ConnectionError):
+            super().handle_error(*details)
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):

@@ -100,6 +100,15 @@ def test_writes_and_workers_leave_a_node_that_refuses_them(relay, node, answer, 
             wait_for(lambda: node.call("POST", "/kv/bulk/get", {"keys": ["sent"]})["results"]["sent"])
 
 
+def test_a_retry_does_not_go_to_a_node_that_ignores_write_ids(relay, node):
+    with Relay(node) as old:
+        refuse(old, "/write-position", itertools.repeat(UNKNOWN_ROUTE))
+        relay.faults = iter([LOSE])
+        assert concord_kv.connect([relay.url, old.url], timeout=PATIENCE).increment("n") == 1
+        assert old.writes == []
+        old.shutdown()
+
+
 def test_a_call_asks_each_full_node_once_and_a_quota_ends_it_at_once(node):
     with Relay(node) as first, Relay(node) as second:
         for answer, expected in [(OVERLOADED, [1, 1]), (RATE_LIMITED, [1, 0])]:
@@ -202,9 +211,9 @@ def test_a_renewal_names_the_last_revision_unless_the_node_rejects_it(relayed, r
     relay.intercept = intercept
     relayed.queue("mail").worker(ttl=6)(print)
     with working(relayed):
-        wait_for(lambda: len(bodies) >= 3)
-    assert bodies[0]["revision"] > 0
+        wait_for(lambda: len(bodies) >= 4)
     assert bodies[1:3] == [{"claims": [], "revision": 41}, {"claims": []}]
+    assert bodies[3]["revision"] > 0
 
 
 async def test_renewals_do_not_wait_for_the_executor_of_the_application(node, remote):

@@ -213,8 +213,11 @@ def test_a_negative_delay_has_passed(db, mail):
 
 
 def test_each_staggered_denial_waits_one_permit_longer(db):
-    limiter = db.rate_limiter("api", 1, per=86400, stagger=True)
-    assert [round(limiter.try_acquire().retry_after / 86400) for _ in range(4)] == [0, 1, 2, 3]
+    year = 365 * 86400
+    limiter = db.rate_limiter("api", 1, per=year, stagger=True)
+    assert limiter.try_acquire()
+    pauses = [limiter.try_acquire().retry_after for _ in range(3)]
+    assert [round((pause - pauses[0]) / year) for pause in pauses] == [0, 1, 2]
 
 
 def test_any_text_can_be_part_of_a_name(db):

@@ -56,10 +56,12 @@ class Client:
 
     async def reserve_write_id(self) -> str:
         """Returns the id for a write that follows soon."""
-        write_ids = self.pool().write_ids
-        if write_ids.needs_position():
-            write_ids.note_position(await self.read(READ_POSITION.path))
-        return write_ids.next()
+        pool = self.pool()
+        if pool.write_ids.needs_position(pool.endpoint):
+            call = self.call(Request("GET", READ_POSITION.path))
+            answer = await call.run()
+            pool.write_ids.note_position(call.endpoint, answer)
+        return pool.write_ids.next()
 
     async def release(self, leases: Iterable[Held], timeout: float | None = None) -> bool:
         """Ends leases, even if the caller is cancelled. Returns false if one of them held nothing any more."""

@@ -97,7 +97,7 @@ class Claimer:
     async def _claim(self, count: int, waits: bool) -> list[Claim]:
         lease = await self._live_lease()
         if self._unanswered is None:
-            # Behind a proxy, the node of a claim may see no renewal. Each new claim shows it that the worker lives.
+            # An answer in time then needs no confirmation, and a silent node delays the jobs only briefly.
             wait = min(lease.ttl / 3, POLL_SECONDS_MAX) if waits else 0
             body: Fields = {"max": min(count, _CLAIM_JOBS_MAX), "wait": encode_duration(wait)}
             request = Request("POST", f"{lease.path}/claim", body, is_write=True, wait=wait)

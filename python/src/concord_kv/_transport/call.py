@@ -25,7 +25,8 @@ _BEFORE_THE_STORE = ("unauthorized", "forbidden", "unsupported", "bad_response",
 
 
 class Call:
-    # That of the last attempt.
+    # Those of the last attempt.
+    endpoint: Endpoint
     response: Response
 
     def __init__(self, pool: Pool, driver: Driver, request: Request, timeout: float, scope: Scope | None) -> None:
@@ -65,7 +66,7 @@ class Call:
 
     async def _repeat(self) -> Fields:
         while True:
-            endpoint = self._pool.endpoint
+            endpoint = self.endpoint = self._pool.endpoint
             try:
                 return await self._attempt(endpoint)
             except (OSError, Error) as failure:
@@ -85,13 +86,14 @@ class Call:
 
     async def _attempt(self, endpoint: Endpoint) -> Fields:
         connection = await self._connect(endpoint)
-        if self._request.is_write and self._write_id is None:
+        if self._request.is_write:
             write_ids = self._pool.write_ids
-            if write_ids.needs_position():
-                write_ids.note_position(self._pool.data_of(await self._exchange(endpoint, connection, READ_POSITION)))
+            if write_ids.needs_position(endpoint):
+                response = await self._exchange(endpoint, connection, READ_POSITION)
+                write_ids.note_position(endpoint, self._pool.data_of(response))
                 # A proxy may have closed the connection after that answer.
                 connection = await self._connect(endpoint)
-            self._write_id = write_ids.next()
+            self._write_id = self._write_id or write_ids.next()
         self.response = await self._exchange(endpoint, connection, self._request)
         return self._read_answer()
 
