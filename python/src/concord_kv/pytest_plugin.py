@@ -66,16 +66,14 @@ def _close(client: Client) -> None:
     for lease in pool.leases.copy():
         if lease.end():
             finish(lease.revoke(Threads(), _STOP_SECONDS))
+    pool.sends_releases = False
 
 
 def _stop_program(directory: Path) -> None:
-    pid_file = directory / "http.pid"
-    if not pid_file.exists():
-        return
-    # After this call, the file names a living program, even if the test has killed one.
+    # After this call, the file names a living program, even if the test has killed one, or one was still starting.
     with open(directory, timeout=_TIMEOUT_SECONDS) as db:
         db.get("any")
-        pid = int(pid_file.read_text())
+        pid = int((directory / "http.pid").read_text())
     for number in (signal.SIGTERM, signal.SIGKILL):
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)

@@ -141,7 +141,7 @@ class Call:
         return min(_SILENCE_SECONDS, self._timeout / 3) * 2.0**rounds
 
     def _is_abandoned(self) -> bool:
-        is_closed = self._pool.is_closed and not self._request.outlasts_close
+        is_closed = self._pool.is_closed and not (self._request.outlasts_close and self._pool.sends_releases)
         return is_closed or self._pool.pid != os.getpid() or bool(self._scope and self._scope.is_over())
 
     def _check_open(self) -> None:

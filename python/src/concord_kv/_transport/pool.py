@@ -34,6 +34,8 @@ class Pool:
         self.endpoints = endpoints
         self.endpoint = endpoints[0]
         self.is_closed = False
+        # Whether it still sends releases when it is closed. Those can start the program of a directory.
+        self.sends_releases = True
         # Until then, a foreign answer probably means a wrong address.
         self.has_answered = False
         self.breaker = Breaker()
