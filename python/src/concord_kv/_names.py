@@ -1,6 +1,5 @@
 """The names of locks, elections, rate limiters and queues."""
 
-import hashlib
 import re
 from urllib.parse import quote
 
@@ -21,6 +20,9 @@ def escape_name(part: str) -> str:
     """
     escaped = quote(text(part, "the text"), safe="", errors="surrogatepass")
     if len(escaped) > _ESCAPED_BYTES_MAX:
+        # Its import would slow down each start.
+        import hashlib
+
         return f"sha256={hashlib.sha256(escaped.encode()).hexdigest()}"
     return escaped
 

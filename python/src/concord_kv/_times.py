@@ -2,21 +2,16 @@
 
 import math
 import time
+from collections.abc import Callable
 from datetime import datetime, timedelta
+from functools import partial
 
 Duration = float | timedelta
 Time = float | datetime
 
-_STEADY_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-
-
-def steady_clock() -> float:
-    """Reads the clock for all timeouts and leases.
-
-    It also runs while the machine is suspended, as leases on other machines do. Unlike `time.monotonic`, libraries that
-    freeze the time of a test leave it alone.
-    """
-    return time.clock_gettime(_STEADY_CLOCK)
+# The clock for all timeouts and leases. It also runs while the machine is suspended, as leases on other machines do.
+# Unlike `time.monotonic`, libraries that freeze the time of a test leave it alone.
+steady_clock: Callable[[], float] = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def seconds(duration: Duration) -> float:

@@ -4,7 +4,7 @@ If a report fails for good, no renewal lists its claim any more. The job then ru
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from .._drivers import Channel, Driver
 from .._drivers.threads import Threads
@@ -19,8 +19,7 @@ _ERROR_CHARACTERS_MAX = 2000
 _BATCH_CLAIMS_MAX = 128
 
 
-@dataclass(frozen=True)
-class End:
+class End(NamedTuple):
     action: str
     fields: Fields
 

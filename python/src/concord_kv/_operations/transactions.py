@@ -2,8 +2,7 @@
 
 import os
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._client import Client
 from .._drivers import Operation, T
@@ -17,8 +16,7 @@ from .job_steps import JobName, JobSteps
 from .writes import Writes
 
 
-@dataclass
-class Changes:
+class Changes(NamedTuple):
     compares: list[Fields]
     steps: list[Fields]
     # The ids of new jobs can depend on it.

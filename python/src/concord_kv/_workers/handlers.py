@@ -3,8 +3,7 @@
 import contextlib
 import inspect
 from collections.abc import Callable
-from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from .._drivers.threads import Threads
 from .._operations.claimer import Rules
@@ -24,8 +23,7 @@ class Handler(Protocol):
         """
 
 
-@dataclass(frozen=True)
-class Options:
+class Options(NamedTuple):
     rules: Rules
     concurrency: int
     stuck_max: int
