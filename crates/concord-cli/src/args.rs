@@ -299,7 +299,8 @@ pub(crate) enum UnderCluster {
     /// Compare the clusters of a deployment that has more than one, and keep one of them.
     ///
     /// Without --keep, it shows their data, and asks on a terminal. The chosen cluster continues above the revisions of all.
-    /// The nodes of the others keep their files in `given-up-ID`, and join it. If it is interrupted, run it again.
+    /// The nodes of the others keep their files in `given-up-ID`, and join it without a vote. If it is interrupted, no node
+    /// serves until you run it again.
     Choose {
         /// The id of the cluster to keep.
         #[arg(long, value_name = "CLUSTER", requires = "yes")]

@@ -69,7 +69,7 @@ pub struct ClusterChoice {
     pub continued_as: Option<String>,
     /// The clusters before the choice, in the order of their ids. With one cluster, there is nothing to choose.
     pub clusters: Vec<ClusterSummary>,
-    /// What to know before the choice, such as voters that do not answer.
+    /// What to know before the choice, such as voters that do not answer. After it, also the nodes that have no vote.
     pub warnings: Vec<String>,
 }
 

@@ -25,6 +25,7 @@ use crate::mutants::mutant;
 
 const CLOSING: &str = "the last voter of this cluster stops. The next instance continues from the archive";
 const FROZEN: &str = "a recovery of the cluster is in progress";
+const AWAITS_CHOICE: &str = "a choice between clusters has not finished. If its command has ended, run `concord cluster choose` again";
 
 /// What a node is to its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +49,7 @@ pub(crate) enum Phase {
     },
     /// It is the last voter, and closes the cluster record.
     Closing,
-    /// It is a member, but accepts no entry and gives no vote, so that a recovery can compare its log with others.
+    /// It is a member, but appends no entry and gives no vote, so that a recovery can compare its log with others.
     Frozen(Freeze),
     /// It has stopped. Its shutdown prepares the directory for the next start.
     Restarting(Restart),
@@ -59,9 +60,10 @@ pub(crate) enum Phase {
 pub(crate) struct Freeze {
     pub(crate) attempt: u128,
     pub(crate) since: Instant,
-    /// Whether the recovery carries out the choice between two clusters.
+    /// Whether the recovery carries out the choice between two clusters. Such a freeze is recorded, and no timer ends it.
     pub(crate) is_for_choice: bool,
-    /// Whether it was frozen for an earlier attempt too. That may still take effect, so this one cannot cancel the freeze.
+    /// Whether it was frozen for an earlier attempt too, or before its start. That may still take effect, so this attempt cannot
+    /// cancel the freeze.
     pub(crate) was_frozen: bool,
     /// The phase before the first freeze.
     pub(crate) before: Box<Phase>,
@@ -119,12 +121,17 @@ impl State {
             | Phase::AwaitsRecord { reason }
             | Phase::Restarting(Restart { reason, .. }) => Some(reason),
             Phase::Closing => Some(CLOSING),
+            Phase::Frozen(freeze) if freeze.is_for_choice => Some(AWAITS_CHOICE),
             Phase::Frozen(_) => Some(FROZEN),
         }
     }
 
     pub(crate) const fn is_frozen(&self) -> bool {
         matches!(self.phase, Phase::Frozen(_))
+    }
+
+    pub(crate) const fn awaits_choice(&self) -> bool {
+        matches!(&self.phase, Phase::Frozen(freeze) if freeze.is_for_choice)
     }
 }
 

@@ -248,6 +248,12 @@ pub struct NodeStatus {
     pub other_clusters: Vec<OtherCluster>,
     /// The clusters among which an operator must choose, with its own. Empty if there is only one.
     pub clusters: Vec<ClusterSummary>,
+    /// Whether it serves no client until a choice between clusters has finished.
+    #[doc(hidden)]
+    pub awaits_choice: bool,
+    /// The folders in which it keeps the files of clusters that an operator has given up.
+    #[doc(hidden)]
+    pub given_up_files: Vec<std::path::PathBuf>,
     /// What it knows of the cluster record. `None`: its settings name none.
     pub epoch: Option<EpochStatus>,
     /// Conditions that need an operator's attention.

@@ -42,7 +42,7 @@ impl Concord {
     /// Compares the clusters of a deployment that has more than one. With [`ChooseCluster::keep`], continues one of them.
     ///
     /// That cluster is [recovered](Concord::recover_cluster) above the revisions of all. The nodes of the others keep their
-    /// files in `given-up-ID`, and join it. Any node takes the call, also one that serves no client.
+    /// files in `given-up-ID`, and join it without a vote. Any node takes the call, also one that serves no client.
     ///
     /// ```no_run
     /// # async fn example(db: concord_kv::Concord, wanted: usize) -> Result<(), concord_kv::Error> {
@@ -58,7 +58,7 @@ impl Concord {
     ///
     /// `invalid_request` for an unknown cluster, a changed plan, or a node that cannot take part; `forbidden`. Nothing has
     /// changed then. `outcome_unknown` if the node is not ready within a minute. After any error, the same call finishes the
-    /// work.
+    /// work. Until then, the nodes of an interrupted choice serve no client.
     pub const fn choose_cluster(&self) -> ChooseCluster<'_> {
         ChooseCluster {
             concord: self,

@@ -143,12 +143,12 @@ pub(crate) struct ChoiceAnswer {
     continued_as: Option<String>,
     /// The clusters before the choice. With one cluster, there is nothing to choose.
     clusters: Vec<ComparedCluster>,
-    /// What to know before the choice, such as voters that do not answer.
+    /// What to know before the choice, such as voters that do not answer. After it, also the nodes that have no vote.
     warnings: Vec<String>,
 }
 
 /// Compares the clusters of a deployment that has more than one, and continues one of them above the revisions of all. The
-/// nodes of the others keep their files, and join it. A repeated request finishes an interrupted one.
+/// nodes of the others keep their files, and join it without a vote. A repeated request finishes an interrupted one.
 #[utoipa::path(
     post, path = "/api/v1/cluster/choose", tag = "cluster",
     request_body = ChooseBody,

@@ -39,13 +39,14 @@ enum Question {
     Checksum(u64),
     Recovery,
     OtherClusters,
+    Choice,
     Trials(health::Occasion),
     Clocks,
 }
 
 wire_enums! {
     Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery, 17 OtherClusters,
-        25 Trials(occasion), 40 Clocks }
+        18 Choice, 25 Trials(occasion), 40 Clocks }
 }
 
 /// Lets a node answer the other members from now on, compare its state with theirs, and check their health.
@@ -67,6 +68,7 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
         Question::AuditLines(wanted) => Ok(audit::own_lines(node, wanted).await?.to_wire()),
         Question::Recovery => Ok(health::recovery(node).to_wire()),
         Question::OtherClusters => Ok(health::other_clusters(node).to_wire()),
+        Question::Choice => Ok(health::choice(node).to_wire()),
         Question::Trials(occasion) => Ok(health::trials(node, occasion).boxed().await.to_wire()),
         Question::Clocks => Ok(clock::clocks(node).to_wire()),
         Question::StartComparison => Ok(comparison::start(node).await.to_wire()),

@@ -247,6 +247,10 @@ impl<M: Machine> Consensus<M> for Engine<M> {
             if self.stop.reason().is_some() {
                 return Err(AppendError::Stopped);
             }
+            // I5: a recovery has compared this log with others, so a later entry would be in no successor.
+            if self.is_frozen() {
+                return Err(AppendError::NotLeader);
+            }
             let began = Instant::now();
             // An entry that only advances the clock has no requests.
             let requests: usize = batch.groups.iter().map(|group| group.requests.len()).sum();

@@ -16,6 +16,7 @@
 //! ```
 
 pub(crate) mod admin;
+pub(crate) mod choice;
 pub(crate) mod inventory;
 pub(crate) mod profile;
 pub(crate) mod raft;

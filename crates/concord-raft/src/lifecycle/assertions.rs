@@ -5,6 +5,7 @@
 
 use super::decision::epoch::EpochStep;
 use super::decision::{Decision, Hold, Inputs, NextStart, Place};
+use crate::consensus::message::profile::Profile;
 
 /// A rule that the code has not kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,6 +23,7 @@ pub(crate) fn check_decision(inputs: &Inputs, decision: &Decision) -> Result<(),
         Decision::Start(_) => check(!is_member, "a member neither forms nor joins a cluster"),
         Decision::Serve => {
             check(is_member, "only a member serves")?;
+            check(!inputs.awaits_choice, "only a finished choice ends its freeze")?;
             check(
                 inputs.replaced_by.is_none() && inputs.own_hold().is_none(),
                 "only an operator ends a recorded hold",
@@ -74,6 +76,7 @@ fn check_departure(inputs: &Inputs, next: &NextStart) -> Result<(), BrokenRule> 
     };
     let place = match next {
         NextStart::Enter { place, kept_upto, .. } => {
+            check_chosen_log(inputs, &nodes(place))?;
             check(
                 kept_upto.map_or(!own.has_writes || own.last().is_none(), |kept| {
                     own.last() <= Some(kept)
@@ -83,11 +86,16 @@ fn check_departure(inputs: &Inputs, next: &NextStart) -> Result<(), BrokenRule> 
             place
         }
         NextStart::GiveUp(place) => {
+            check_chosen_log(inputs, &nodes(place))?;
             let own_id = own.description.cluster_id.unwrap_or_default();
             check(
                 nodes(place).iter().any(|node| node.is_chosen_over(own_id)),
                 "only an operator gives a cluster up",
             )?;
+            place
+        }
+        NextStart::Withdraw(place) => {
+            check_withdrawal(own, &nodes(place))?;
             place
         }
         NextStart::Follow { place, .. } => place,
@@ -98,5 +106,32 @@ fn check_departure(inputs: &Inputs, next: &NextStart) -> Result<(), BrokenRule> 
     check(
         nodes(place).iter().any(|node| node.has_leader),
         "no node gives up its directory for a cluster without a leader",
+    )
+}
+
+/// I28: checks the departure of a node for a cluster with these nodes, if that continues its own after a choice.
+fn check_chosen_log(inputs: &Inputs, successor: &[&Profile]) -> Result<(), BrokenRule> {
+    let own = &inputs.own;
+    let Some(beginning) = successor.iter().find_map(|node| node.beginning()) else {
+        return Ok(());
+    };
+    let kept = beginning.choice.as_ref().map(|choice| choice.kept);
+    let chosen = kept.filter(|kept| Some(*kept) == own.description.cluster_id && own.has_writes);
+    check(
+        chosen.is_none_or(|chosen| own.last() <= inputs.inherited_log(beginning.cluster_id, chosen)),
+        "no node of the chosen cluster gives up a log that is longer than its successor's",
+    )
+}
+
+/// I28: checks the departure of a node whose cluster an earlier attempt of a choice has made.
+fn check_withdrawal(own: &Profile, successor: &[&Profile]) -> Result<(), BrokenRule> {
+    let later = successor.iter().find_map(|node| node.finished_choice());
+    check(
+        later.is_some_and(|later| !later.attempt.earlier.is_empty()),
+        "only a repeated choice replaces an attempt",
+    )?;
+    check(
+        own.is_held() && own.last().is_none_or(|last| last.index <= own.applied),
+        "a node leaves an earlier attempt only when it knows all of its writes",
     )
 }

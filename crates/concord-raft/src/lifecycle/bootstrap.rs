@@ -10,6 +10,7 @@
 //! leads to a decision: the node waits for a missing seed. Every decision is on disk before the node reports it, so a
 //! restart at any point continues from there.
 
+pub(crate) mod choice_marks;
 mod client_writes;
 pub(crate) mod epoch;
 mod findings;
@@ -42,8 +43,9 @@ use crate::lifecycle::bootstrap::epoch::Epochs;
 use crate::lifecycle::decision::admission::{self, Admission, Known};
 use crate::lifecycle::decision::reasons::{self, REPLICA_JOINS};
 use crate::limits::SEEDS_MAX;
-use crate::phase::Phase;
+use crate::mutants::mutant;
 use crate::phase::lease::{Lease, Uptime};
+use crate::phase::{Freeze, Phase};
 use crate::ports::{Clock, Entropy, Lane, PeerAddress, PeerIdentity, Transport};
 use crate::storage::identity::{self, DataDirectory, Identity, Stored};
 use crate::storage_error::StorageError;
@@ -82,6 +84,8 @@ pub(crate) struct Formation<M: Machine> {
     pub(crate) requires_tokens: OnceLock<Check<M>>,
     memory: Mutex<findings::Memory>,
     marks: Mutex<markers::Marks>,
+    /// Held while the record of a begun choice changes.
+    pub(super) choice_file: tokio::sync::Mutex<()>,
     /// Whether the node waits for a promotion after it has joined.
     pub(crate) stays_learner: AtomicBool,
 }
@@ -127,7 +131,7 @@ impl<M: Machine> Formation<M> {
         config: &NodeConfig,
     ) -> Self {
         let identity = directory.identity();
-        let callers = marks.other_cluster.lines().map(str::to_owned).collect();
+        let callers = marks.addresses();
         let uptime = Uptime::new(Arc::clone(&ports.clock));
         if directory.rules().from_archive {
             if directory.rules().takeover_after.is_some() {
@@ -150,6 +154,21 @@ impl<M: Machine> Formation<M> {
             let held = Phase::Held { reason, other: None };
             engine.lifecycle.enter(|phase| !phase.is_outside(), held);
         }
+        // I28: so does a choice that has not finished. Its survivor may have written the successor.
+        if let Some(attempt) = marks
+            .choice_begun
+            .as_ref()
+            .filter(|_| !mutant!("timer-ends-a-choice"))
+        {
+            let frozen = Phase::Frozen(Freeze {
+                attempt: attempt.id,
+                since: Instant::now(),
+                is_for_choice: true,
+                was_frozen: true,
+                before: Box::new(engine.lifecycle.read(|state| state.phase.clone())),
+            });
+            engine.lifecycle.enter(|phase| !phase.is_outside(), frozen);
+        }
         Self {
             epochs: Epochs::new(uptime, marks.claim()),
             engine,
@@ -160,6 +179,7 @@ impl<M: Machine> Formation<M> {
             requires_tokens: OnceLock::new(),
             memory: Mutex::new(findings::Memory::with_callers(callers)),
             marks: Mutex::new(marks),
+            choice_file: tokio::sync::Mutex::new(()),
             directory: RwLock::new(Some(Arc::new(directory))),
             identity,
             promises: Arc::new(promises),
@@ -227,7 +247,7 @@ impl<M: Machine> Formation<M> {
     /// Returns whether the node was started to form or join a cluster with other nodes. It then asks for a vote once
     /// it has caught up. So does a node that has returned in place of a voter.
     pub(crate) fn wants_to_vote(&self) -> bool {
-        if self.has_just_rejoined() {
+        if self.has_just_rejoined() || self.was_given_up() {
             return false;
         }
         let has_joined = match *self.mode.read() {
@@ -248,7 +268,7 @@ impl<M: Machine> Formation<M> {
     /// Returns whether this directory has taken the place of a voter's lost one.
     pub(crate) fn was_voter(&self) -> bool {
         let rejoin_state = self.stored().and_then(|stored| stored.rejoin_state);
-        rejoin_state.is_some_and(|rejoin_state| rejoin_state.was_voter)
+        rejoin_state.is_some_and(|rejoin_state| rejoin_state.was_voter) && !self.was_given_up()
     }
 
     /// Returns the addresses that the node knows without a membership: those of its settings and of its former members.

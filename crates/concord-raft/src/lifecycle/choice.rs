@@ -1,13 +1,13 @@
-//! Keeps the cluster that an operator has chosen, and ends the others (ADR 120).
+//! Keeps the cluster that an operator has chosen, and ends the others (ADR 120, ADR 126).
 //!
 //! ```text
-//!   any node:      survey ─▶ compare ─▶ freeze the nodes of all clusters ─▶ tell the newest log of the chosen one
+//!   any node:      survey ─▶ compare ─▶ the nodes of all clusters freeze, and record that ─▶ tell the newest log of the chosen one
 //!   that node:     recovers its cluster, above the revisions of all, and records the choice
 //!   the others:    find that record in their surveys ─▶ set their files aside ─▶ join
 //! ```
 //!
-//! The recovery is the only step that changes a file. Before it, a freeze ends by itself or passes to a later attempt. After
-//! it, the nodes need no command.
+//! I28: no timer and no restart ends the freeze, because a silent survivor may have written the successor. A successor ends it,
+//! and so does an attempt that has certainly failed. A later attempt takes it over.
 
 use concord_core::clusters::ClusterChoice;
 use concord_core::machine::Machine;
@@ -17,9 +17,8 @@ use super::decision::Inputs;
 use super::decision::comparison::{Comparison, Work};
 use super::membership::Members;
 use super::recovery::{self, Attempt, refused};
-use crate::consensus::message::recovery::{Notice, RecoveryStep};
+use crate::consensus::message::recovery::RecoveryStep;
 use crate::error::MembershipError;
-use crate::limits::CALLERS_MAX;
 
 /// The clusters that a node has found.
 #[doc(hidden)]
@@ -35,7 +34,15 @@ impl ChoicePlan {
         let mut shown = ClusterChoice::default();
         shown.clusters = self.comparison.summaries();
         shown.warnings = self.comparison.warnings();
+        shown.warnings.extend(self.comparison.unfinished());
         shown
+    }
+
+    /// Returns what an operator must know after this choice: the warnings, and the nodes that have no vote.
+    pub fn warnings_after(&self, keep: u128, confirmed: Option<&str>) -> Vec<String> {
+        let mut warnings = self.comparison.warnings();
+        warnings.extend(self.comparison.without_vote(&self.inputs, keep, confirmed));
+        warnings
     }
 
     /// Returns whether any of the clusters lets only clients with a token in.
@@ -73,20 +80,15 @@ pub(crate) async fn carry_out<M: Machine>(
     confirmed: Option<&str>,
 ) -> Result<u128, MembershipError> {
     let unchanged = |reason: String| refused(format!("{reason}. Nothing was changed"));
-    let kept = match comparison.work(&inputs, keep).map_err(unchanged)? {
+    let kept = match comparison.work(&inputs, keep, confirmed).map_err(unchanged)? {
         Work::Begun(kept) => return Ok(kept),
         Work::Recover(kept) => kept,
     };
     comparison.check_plan(kept, confirmed).map_err(unchanged)?;
-    // A later attempt has a higher id, so it can finish the work of one that was killed.
-    let id = u128::from(formation.clock.now().get()) << 64 | formation.draw() >> 64;
-    let attempt = Attempt { formation, id };
-    let chosen = comparison.side(kept).into_iter().flat_map(|side| &side.nodes);
-    let addresses = chosen
-        .map(|node| node.address.clone())
-        .take(CALLERS_MAX)
-        .collect();
-    let freeze = RecoveryStep::FreezeForChoice(Notice { addresses });
+    let proposed_id = u128::from(formation.clock.now().get()) << 64 | formation.draw() >> 64;
+    let recorded = comparison.attempt(kept, proposed_id);
+    let (id, has_majority) = (recorded.id, recorded.has_majority);
+    let (attempt, freeze) = (Attempt { formation, id }, RecoveryStep::RecordChoice(recorded));
     let choosing = async {
         let mut frozen = comparison.clone();
         for side in &mut frozen.sides {
@@ -96,6 +98,12 @@ pub(crate) async fn carry_out<M: Machine>(
         let side = frozen
             .side(kept)
             .expect("the comparison has the cluster that it has named");
+        if has_majority && !side.has_majority() {
+            return Err(unchanged(
+                "the voters of the chosen cluster have just changed: try again".to_owned(),
+            ));
+        }
+        side.check_can_follow().map_err(unchanged)?;
         let survivor = side.survivor().map_err(unchanged)?;
         attempt
             .finish(survivor, RecoveryStep::Continue(frozen.choice(kept)))

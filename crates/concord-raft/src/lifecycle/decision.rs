@@ -11,6 +11,7 @@
 //! log from which a cluster is recovered. [`comparison`] has the facts for the choice of an operator.
 
 pub(crate) mod admission;
+mod chosen;
 pub(crate) mod comparison;
 pub(crate) mod epoch;
 mod founder;
@@ -52,7 +53,7 @@ pub(crate) enum Decision {
     AwaitRecord { reason: String, is_fenced: bool },
     /// The node takes this step towards the next epoch.
     Epoch(epoch::EpochStep),
-    /// A member stays frozen for a recovery.
+    /// A member stays frozen for a recovery or a choice.
     AwaitRecovery,
     /// A forgotten or removed member asks these members to add its directory again.
     Rejoin {

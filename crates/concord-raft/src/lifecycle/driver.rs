@@ -201,6 +201,7 @@ impl<M: Machine> Driver<M> {
             };
             drop(timeout(pause, self.until(|rounds| rounds.requested > rounds.answered)).await);
             self.formation.track_writes().await;
+            self.formation.notice_operator().await;
             let rounds = self.rounds.borrow().clone();
             if self.engine.sole_voter.decides() || self.engine.contact.is_fresh(READY_LAG_MAX) {
                 times.fresh = Instant::now();
@@ -445,9 +446,17 @@ impl<M: Machine> Driver<M> {
             let addresses = addresses.join("\n");
             self.formation.mark(markers::OTHER_CLUSTER, &addresses).await;
         }
-        if let Some(successor) = replaced_by.filter(|_| inputs.replaced_by.is_none()) {
-            let successor = format!("{successor:032x}");
-            self.formation.mark(markers::REPLACED, &successor).await;
+        let Some(successor) = replaced_by.filter(|_| inputs.replaced_by.is_none() || inputs.awaits_choice)
+        else {
+            return;
+        };
+        let successor = format!("{successor:032x}");
+        match self.formation.try_mark(markers::REPLACED, &successor).await {
+            // I28: one of the two records must keep the next start from serving.
+            Ok(()) => self.formation.forget_ended_choice().await,
+            Err(error) => {
+                tracing::error!(%error, "cannot record that cluster {successor} has replaced this one");
+            }
         }
     }
 

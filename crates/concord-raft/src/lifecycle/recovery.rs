@@ -6,7 +6,7 @@
 //!   the others:    find the new cluster in their surveys ─▶ set their files aside ─▶ join
 //! ```
 //!
-//! A frozen node accepts no entry and gives no vote. So no write that needed one of these nodes is acknowledged after the
+//! A frozen node appends no entry and gives no vote. So no write that needed one of these nodes is acknowledged after the
 //! logs were compared. It also refuses every other recovery, so of two that reach a common node only one takes effect.
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::consensus::message::admin::Describe;
 use crate::consensus::message::profile::Profile;
-use crate::consensus::message::recovery::{RecoveryRequest, RecoveryStep};
+use crate::consensus::message::recovery::{Notice, RecoveryRequest, RecoveryStep};
 use crate::consensus::message::{self, Kind, Refusal};
 use crate::error::MembershipError;
 use crate::lifecycle::bootstrap::{CALL_TIMEOUT, Formation, Scope, Setback};
@@ -26,6 +26,7 @@ use crate::lifecycle::decision::survivor::{self, HAS_QUORUM, Participant, Partic
 use crate::lifecycle::decision::{Inputs, NextStart, Restart};
 use crate::lifecycle::membership::Members;
 use crate::mutants::mutant;
+use crate::phase::next_start::ChoiceAttempt;
 use crate::phase::{Freeze, Phase};
 
 /// How a cluster without a quorum is recovered, and what that may lose.
@@ -141,15 +142,20 @@ impl RecoveryPlan {
 pub(super) async fn survey_everyone<M: Machine>(formation: &Formation<M>, members: &Members<M>) -> Inputs {
     let mut addresses = members.addresses();
     let mut inputs = formation.survey(Scope::Everyone(addresses.clone())).await;
-    // This node may have no membership, or an old one. A member may know another cluster, which then names its voters.
+    // This node may have no membership, or an old one. A member may know another cluster, which then names its members.
     for _ in 0..2 {
         let stated = inputs.found().filter_map(|(_, node)| node.details.as_ref());
         let voters = stated.clone().flat_map(|details| details.voters.iter().flatten());
         let others = stated
             .flat_map(|details| &details.inventory)
             .flat_map(|inventory| &inventory.others);
+        let learners = inputs
+            .found()
+            .filter_map(|(_, node)| node.choice_facts())
+            .flat_map(|facts| &facts.learners);
         let named = voters
             .map(|voter| &voter.peer.address)
+            .chain(learners)
             .chain(others.map(|(_, address)| address));
         let is_new = |address: &&String| {
             inputs.answers.iter().all(|answer| answer.address != **address)
@@ -258,14 +264,18 @@ impl<M: Machine> Attempt<'_, M> {
             for node in nodes {
                 cancelled.push(self.send(node, RecoveryStep::Cancel));
             }
-            // A node that misses this request ends its freeze after a while.
+            // A node that misses this request ends its freeze after a while. After a choice, it waits for the next one.
             join_all(cancelled).await;
         }
         outcome
     }
 
     /// Sends a step to a node, which may be this one.
-    async fn send(&self, node: &Participant, step: RecoveryStep) -> Result<Profile, Setback> {
+    async fn send(&self, node: &Participant, mut step: RecoveryStep) -> Result<Profile, Setback> {
+        if let (RecoveryStep::RecordChoice(attempt), None) = (&step, node.profile.choice_facts()) {
+            let addresses = attempt.addresses.clone();
+            step = RecoveryStep::FreezeForChoice(Notice { addresses });
+        }
         let (formation, description) = (self.formation, &node.profile.description);
         let request = RecoveryRequest {
             cluster_id: description.cluster_id.unwrap_or_default(),
@@ -309,17 +319,22 @@ impl<M: Machine> Formation<M> {
                 if has_quorum && !mutant!("recovery-ignores-the-quorum") {
                     return Err(Refusal::for_good(HAS_QUORUM));
                 }
-                self.freeze(attempt, false).await
-            }
-            RecoveryStep::FreezeForChoice(chosen) => {
-                let is_frozen = !self.rules.from_archive && self.freeze(attempt, true).await;
-                for address in chosen.addresses {
-                    self.note_caller(address);
-                }
+                let is_frozen = self.freeze(attempt, false);
+                self.await_accepted_entries().await;
                 is_frozen
             }
+            RecoveryStep::FreezeForChoice(Notice { addresses }) => {
+                let unstated = ChoiceAttempt {
+                    id: attempt,
+                    addresses,
+                    ..ChoiceAttempt::default()
+                };
+                self.freeze_for_choice(unstated).await?
+            }
+            RecoveryStep::RecordChoice(stated) => self.freeze_for_choice(stated).await?,
             RecoveryStep::Cancel => {
                 self.cancel_freeze(attempt);
+                self.forget_ended_choice().await;
                 true
             }
             RecoveryStep::Recover => recover(None),
@@ -334,8 +349,24 @@ impl<M: Machine> Formation<M> {
         Ok(self.profile(&own))
     }
 
+    /// I28: returns `true` only when this node is frozen, and stays so after a restart.
+    async fn freeze_for_choice(&self, attempt: ChoiceAttempt) -> Result<bool, Refusal> {
+        let _writing = self.choice_file.lock().await;
+        if self.rules.from_archive || !self.freeze(attempt.id, true) {
+            return Ok(false);
+        }
+        for address in &attempt.addresses {
+            self.note_caller(address.clone());
+        }
+        let recorded = self.record_choice(attempt).await;
+        recorded
+            .map_err(|error| Refusal::for_good(format!("this node cannot record the choice: {error}")))?;
+        self.await_accepted_entries().await;
+        Ok(true)
+    }
+
     /// Returns whether the phase of this node allows the freeze.
-    async fn freeze(&self, attempt: u128, is_for_choice: bool) -> bool {
+    fn freeze(&self, attempt: u128, is_for_choice: bool) -> bool {
         let is_frozen = self.engine.lifecycle.change(|state| {
             let is_allowed = match &state.phase {
                 Phase::Member => true,
@@ -361,13 +392,14 @@ impl<M: Machine> Formation<M> {
             is_allowed
         });
         self.engine.phase_changed();
-        // Entries that consensus has accepted before are in the log when it has handled this call.
+        is_frozen
+    }
+
+    /// Entries that consensus has accepted before are in the log when it has handled this call.
+    async fn await_accepted_entries(&self) {
         let raft = self.engine.raft.clone();
         let handled = async move { raft.with_raft_state(|_| ()).await.is_ok() };
-        if is_frozen {
-            self.engine.tasks.scope(handled).await;
-        }
-        is_frozen
+        self.engine.tasks.scope(handled).await;
     }
 
     fn cancel_freeze(&self, attempt: u128) {

@@ -11,9 +11,10 @@ use crate::consensus::interface::Consensus as _;
 use crate::error::StopReason;
 use crate::lifecycle::offline::{self, OfflineError};
 use crate::mutants::mutant;
-use crate::phase::next_start::{Choice, NewEpoch, NextStart, Restart};
+use crate::phase::next_start::{Choice, NewEpoch, NextStart, Place, Restart};
 use crate::phase::{Phase, Progress};
-use crate::storage::identity::DataDirectory;
+use crate::storage::identity::{DataDirectory, RejoinState};
+use crate::storage_error::StorageError;
 
 impl<M: Machine> Formation<M> {
     /// Releases the data directory. If the log is closed, it first prepares the restart that the life cycle has decided.
@@ -24,7 +25,15 @@ impl<M: Machine> Formation<M> {
         else {
             return;
         };
-        let has_writes = !is_log_closed || self.log_has_writes().await;
+        let has_writes = match next {
+            NextStart::Withdraw(_) => !self.has_only_inherited_writes(),
+            NextStart::Enter { .. }
+            | NextStart::Follow { .. }
+            | NextStart::Epoch(_)
+            | NextStart::GiveUp(_)
+            | NextStart::Recover(_)
+            | NextStart::Unchanged => !is_log_closed || self.log_has_writes().await,
+        };
         // The next start needs the memory, and the owner of this node may keep it for long.
         self.engine.checksums.cancel();
         self.engine.views().release(M::without_data);
@@ -41,6 +50,7 @@ impl<M: Machine> Formation<M> {
         }
     }
 
+    /// `has_writes`: the directory has writes of clients that forbid this departure, unless the other cluster has its log.
     async fn prepare_start(
         &self,
         directory: Arc<DataDirectory>,
@@ -52,9 +62,13 @@ impl<M: Machine> Formation<M> {
         match next {
             NextStart::Unchanged => {}
             NextStart::Recover(choice) => self.prepare_recovery(directory, choice).await?,
-            NextStart::GiveUp(place) => {
-                let state = rejoin_state(&place);
-                let leave = move || directory.give_up_for(place.cluster_id, state, has_caught_up, &*entropy);
+            // I5: a write may have been in flight at the decision.
+            NextStart::Withdraw(_) if has_writes => {}
+            NextStart::GiveUp(place) | NextStart::Withdraw(place) => {
+                let leave = move || {
+                    let state = prepare_return(&directory, &place)?;
+                    directory.give_up_for(place.cluster_id, state, has_caught_up, &*entropy)
+                };
                 let kept = self.blocking.run(leave).await?;
                 tracing::warn!("{}", reasons::kept_files(&kept));
             }
@@ -76,9 +90,10 @@ impl<M: Machine> Formation<M> {
                     || mutant!("sole-voter-gives-up-its-writes")
                     || mutant!("later-log-follows-a-recovery")
                 {
-                    let state = rejoin_state(&place);
-                    let leave =
-                        move || directory.leave_for(place.cluster_id, state, has_caught_up, &*entropy);
+                    let leave = move || {
+                        let state = prepare_return(&directory, &place)?;
+                        directory.leave_for(place.cluster_id, state, has_caught_up, &*entropy)
+                    };
                     self.blocking.run(leave).await?;
                 }
             }
@@ -96,6 +111,7 @@ impl<M: Machine> Formation<M> {
             Some(_) => "this node continues the cluster that an operator has chosen",
             None => "this node has recovered its cluster. Writes that only the missing voters had are lost",
         };
+        let choice = choice.map(|choice| (choice, self.begun_choice().unwrap_or_default()));
         let recover = move || offline::recover_running::<M>(&directory, choice, now, &*entropy);
         let forced = self.blocking.run(move || on_thread(recover)).await?;
         tracing::warn!(
@@ -123,6 +139,14 @@ impl<M: Machine> Formation<M> {
         }
         Ok(())
     }
+}
+
+/// Records that a node asks for no vote, if it was given up. Returns what its next identity needs. Blocks.
+fn prepare_return(directory: &DataDirectory, place: &Place) -> Result<RejoinState, StorageError> {
+    if place.is_given_up {
+        markers::write_no_vote(directory)?;
+    }
+    Ok(rejoin_state(place))
 }
 
 /// Runs work that has a runtime of its own. It needs a thread also where blocking work has none.

@@ -16,7 +16,7 @@ use crate::lifecycle::decision::reasons;
 use crate::lifecycle::membership::lag_of;
 use crate::limits::READY_LAG_MAX;
 use crate::mutants::mutant;
-use crate::phase::Phase;
+use crate::phase::{Phase, State};
 use crate::status::{MemberStatus, NodeStatus, Role};
 use crate::storage::removed_ids::Record;
 use crate::types::{LogId, Peer, TypeConfig};
@@ -84,6 +84,8 @@ impl<M: Machine> Inner<M> {
                 .read(|state| matches!(state.phase.unfrozen(), Phase::Held { .. })),
             other_clusters: self.formation.other_clusters(),
             clusters: self.formation.summaries(),
+            awaits_choice: self.engine.lifecycle.read(State::awaits_choice),
+            given_up_files: self.formation.given_up_files(),
             epoch: self.epoch_status(),
             machine,
             machine_known: self.engine.versions.own().machine,
@@ -94,19 +96,23 @@ impl<M: Machine> Inner<M> {
             .warnings
             .extend(self.lost_log().or(disk_stalled_ms.map(stalled_disk::describe)));
         status.warnings.extend(self.members.warnings(record.as_ref()));
+        let of_others = self.warnings_of_other_clusters(&status);
+        status.warnings.extend(of_others);
+        status.unready = self.obstacle(&status);
+        status
+    }
+
+    fn warnings_of_other_clusters(&self, status: &NodeStatus) -> Vec<String> {
         let others = status.other_clusters.iter().map(|other| {
             format!(
                 "{} belongs to another cluster, {:032x}: see `concord health`",
                 other.address, other.cluster_id
             )
         });
-        status.warnings.extend(others);
         let kept = self.formation.kept_files();
-        status
-            .warnings
-            .extend(kept.iter().map(|kept| reasons::kept_files(kept)));
-        status.unready = self.obstacle(&status);
-        status
+        others
+            .chain(kept.iter().map(|kept| reasons::kept_files(kept)))
+            .collect()
     }
 
     /// Returns why this node cannot serve requests. All readiness checks use this result.

@@ -2,6 +2,7 @@
 
 use concord_core::ids::{LogIndex, NodeId, Revision};
 
+use crate::limits::CALLERS_MAX;
 use crate::ports::PeerAddress;
 use crate::types::LogPosition;
 
@@ -32,6 +33,8 @@ pub(crate) enum NextStart {
     Epoch(NewEpoch),
     /// A node without data that asks for this place, because an operator has given its cluster up. It keeps its files for good.
     GiveUp(Place),
+    /// The same, because a later choice has replaced the attempt that has made its cluster. That must have no writes of its own.
+    Withdraw(Place),
     /// The only member of a recovered cluster.
     Recover(Option<Choice>),
     /// The same member, with other settings.
@@ -55,6 +58,39 @@ impl Choice {
     }
 }
 
+/// One attempt to carry a choice out. Every node that takes part records it, before the survivor writes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ChoiceAttempt {
+    /// A later attempt has a higher one.
+    pub(crate) id: u128,
+    /// Whether most voters of the chosen cluster take part.
+    pub(crate) has_majority: bool,
+    /// The chosen cluster, and then the others. Empty if release 0.7.0 runs the command.
+    pub(crate) clusters: Vec<u128>,
+    /// The unfinished attempts that it replaces, from the latest to the earliest.
+    pub(crate) earlier: Vec<u128>,
+    /// The addresses of the chosen cluster. The successor appears at one of them.
+    pub(crate) addresses: Vec<String>,
+}
+
+impl ChoiceAttempt {
+    /// Returns whether its operator is known not to have seen a cluster.
+    pub(crate) fn leaves_out(&self, cluster_id: u128) -> bool {
+        !self.clusters.is_empty() && !self.clusters.contains(&cluster_id)
+    }
+
+    /// Makes this attempt replace unfinished ones, and those that they have replaced.
+    pub(crate) fn replace<'a>(&mut self, unfinished: impl IntoIterator<Item = &'a Self>) {
+        for attempt in unfinished {
+            self.earlier.push(attempt.id);
+            self.earlier.extend_from_slice(&attempt.earlier);
+        }
+        self.earlier.sort_unstable_by(|a, b| b.cmp(a));
+        self.earlier.dedup();
+        self.earlier.truncate(CALLERS_MAX);
+    }
+}
+
 /// The place in a cluster that a new directory asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
@@ -62,6 +98,8 @@ pub(crate) struct Place {
     /// The least generation that the directory needs.
     pub(crate) generation: u32,
     pub(crate) was_voter: bool,
+    /// Whether the node asks for no vote, because an operator has given its cluster up.
+    pub(crate) is_given_up: bool,
     /// The members to ask.
     pub(crate) through: Vec<PeerAddress>,
 }

@@ -1,6 +1,7 @@
 //! Two histories meet, in processes that all have the same names as their seeds (I28).
 
 mod choice;
+mod listed;
 
 use std::path::PathBuf;
 use std::process::Output;

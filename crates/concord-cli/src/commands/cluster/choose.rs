@@ -20,6 +20,13 @@ struct Choice {
     warnings: Vec<String>,
 }
 
+impl Choice {
+    /// Returns whether an operator must still choose. With one cluster, the only warning is that of an unfinished choice.
+    const fn is_open(&self) -> bool {
+        !self.done && (self.clusters.len() > 1 || !self.warnings.is_empty())
+    }
+}
+
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Cluster {
     cluster_id: String,
@@ -41,18 +48,18 @@ pub(crate) async fn run(
     plan: Option<String>,
 ) -> Result<(), CliError> {
     let mut choice = send(session, keep.as_deref(), plan.as_deref()).await?;
-    let is_open = !choice.done && choice.clusters.len() > 1;
+    let is_open = choice.is_open();
     if session.out.is_json() {
         session.out.body(&choice)?;
     } else {
         print_clusters(&mut session.out, &choice.clusters)?;
-        for warning in &choice.warnings {
-            session.out.line(shown(&format!("warning: {warning}")))?;
-        }
+        print_warnings(&mut session.out, &choice.warnings, &[])?;
         if is_open && io::stdin().is_terminal() && io::stderr().is_terminal() {
             session.out.flush()?;
             let chosen = ask(&choice.clusters)?;
-            choice = send(session, Some(&chosen.cluster_id), Some(&chosen.plan)).await?;
+            let done = send(session, Some(&chosen.cluster_id), Some(&chosen.plan)).await?;
+            print_warnings(&mut session.out, &done.warnings, &choice.warnings)?;
+            choice = done;
         }
         print_outcome(&mut session.out, &choice)?;
     }
@@ -165,13 +172,19 @@ impl Cluster {
     }
 }
 
+fn print_warnings(out: &mut Out, warnings: &[String], printed: &[String]) -> Result<(), CliError> {
+    let mut new = warnings.iter().filter(|warning| !printed.contains(warning));
+    new.try_for_each(|warning| out.line(shown(&format!("warning: {warning}"))))
+}
+
 fn print_outcome(out: &mut Out, choice: &Choice) -> Result<(), CliError> {
     if let Some(id) = &choice.continued_as {
         return out.line(shown(&format!(
-            "done: the chosen cluster serves as {id}. The nodes of the others keep their files in `given-up-ID`, and join it"
+            "done: the chosen cluster serves as {id}. The nodes of the others keep their files in `given-up-ID`, and join it \
+             without a vote. The choice covers no cluster that the table lacks"
         )));
     }
-    if choice.clusters.len() < 2 {
+    if !choice.is_open() {
         return out.line("this node has found no second cluster, so there is nothing to choose");
     }
     for (number, cluster) in (1..)

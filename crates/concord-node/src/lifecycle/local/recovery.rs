@@ -77,6 +77,7 @@ impl LocalNode {
             self.check_has_token(found.requires_tokens())?;
             let mut shown = found.shown();
             if let Some(keep) = keep {
+                shown.warnings = found.warnings_after(keep, plan.as_deref());
                 let kept = engine::choose(node, found, keep, plan).await?;
                 let begun = format!("cluster {kept:032x} was chosen");
                 let id = self
@@ -121,7 +122,7 @@ impl LocalNode {
             {
                 let message = format!(
                     "{begun}, but this node is not ready yet: {}. Wait with `concord ready --wait 10m`, or read the log of \
-                     the node that recovers the cluster",
+                     the node that recovers the cluster. If that node has failed, repeat the command",
                     unready.unwrap_or_default()
                 );
                 return Err(Error::new(ErrorKind::OutcomeUnknown, message));

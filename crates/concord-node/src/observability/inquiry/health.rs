@@ -2,6 +2,7 @@
 
 mod backups;
 mod checks;
+mod choice;
 mod clock;
 mod encryption;
 mod epoch;
@@ -33,6 +34,8 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 pub(super) use self::checks::is_older;
+use self::choice::Choice;
+pub(super) use self::choice::choice;
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
 pub(super) use self::routine::spawn;
@@ -182,6 +185,7 @@ struct Answers {
     vitals: Result<Vitals, InquiryError>,
     recovery: Option<Recovery>,
     other_clusters: Option<Vec<OtherCluster>>,
+    choice: Option<Choice>,
     clocks: Option<Clocks>,
 }
 
@@ -196,10 +200,11 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
     )
     .await;
     let left = ANSWER_TIMEOUT.saturating_sub(began.elapsed()).max(TRAVEL_TIMEOUT);
-    let (vitals, recovery, other_clusters, clocks) = futures::join!(
+    let (vitals, recovery, other_clusters, choice, clocks) = futures::join!(
         ask(node, member, &Question::Vitals, left),
         ask(node, member, &Question::Recovery, left),
         ask(node, member, &Question::OtherClusters, left),
+        ask(node, member, &Question::Choice, left),
         ask(node, member, &Question::Clocks, left),
     );
     Answers {
@@ -211,6 +216,7 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
         trials,
         recovery: recovery.ok(),
         other_clusters: other_clusters.ok(),
+        choice: choice.ok(),
         clocks: clocks.ok(),
     }
 }
@@ -229,7 +235,8 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
             Occasion::Routine => node.running().comparisons.latest.borrow().clone(),
         }
     };
-    let (answers, comparison) = futures::join!(join_all(asked), comparison);
+    let clusters = choice::clusters(node, occasion, status.clusters);
+    let (answers, comparison, clusters) = futures::join!(join_all(asked), comparison, clusters);
     let state = service.node().published();
     let size = state.view.size();
     let mut cluster = checks::Cluster {
@@ -249,6 +256,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         trials: Vec::new(),
         recoveries: Vec::new(),
         other_clusters: Vec::new(),
+        choices: Vec::new(),
         clocks: Vec::new(),
         queues: None,
     };
@@ -256,6 +264,9 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         cluster
             .other_clusters
             .extend(answers.other_clusters.map(|others| (member.node_id, others)));
+        cluster
+            .choices
+            .extend(answers.choice.map(|choice| (member.clone(), choice)));
         cluster
             .recoveries
             .extend(answers.recovery.map(|recovery| (member.clone(), recovery)));
@@ -267,17 +278,14 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
     }
     cluster.queues = queues::look(node, &cluster).await;
     let findings = cluster.findings();
+    let level = findings.iter().map(|found| found.level).max();
     let health = Health {
-        level: findings
-            .iter()
-            .map(|found| found.level)
-            .max()
-            .unwrap_or(HealthLevel::Ok),
+        level: level.unwrap_or(HealthLevel::Ok),
         node_id: status.node_id,
         cluster_id: status.cluster_id,
         findings,
         members: figures(&cluster),
-        clusters: status.clusters,
+        clusters,
     };
     routine::record(node, &health);
     health

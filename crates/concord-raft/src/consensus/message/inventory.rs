@@ -1,4 +1,4 @@
-//! The last part of a profile: what a node has, and what it has recorded about other clusters.
+//! A part of a profile: what a node has, and what it has recorded about other clusters.
 
 use concord_core::clusters::Contents;
 use concord_core::codec::DecodeError;

@@ -7,6 +7,7 @@ use concord_core::ids::NodeId;
 
 use super::Body;
 use super::admin::{Acquaintance, Description, Seat, read_seat, write_seat};
+use super::choice::{ChoiceFacts, FinishedChoice};
 use super::inventory::{Beginning, Inventory};
 use super::wire::{Reader, Writer};
 use crate::limits::{ADDRESS_BYTES_MAX, CLUSTER_NAME_BYTES_MAX, SEEDS_MAX, VOTER_SETS_MAX, VOTERS_MAX};
@@ -78,6 +79,8 @@ pub(crate) struct Details {
     pub(crate) findings: Option<Findings>,
     /// `None` from a release before 0.7.0.
     pub(crate) inventory: Option<Inventory>,
+    /// `None` from a release before 0.8.0.
+    pub(crate) choice: Option<ChoiceFacts>,
 }
 
 /// What a node has found out about other histories.
@@ -152,6 +155,17 @@ impl Profile {
     pub(crate) fn beginning(&self) -> Option<&Beginning> {
         let beginning = self.inventory()?.beginning.as_ref();
         beginning.filter(|beginning| Some(beginning.cluster_id) == self.description.cluster_id)
+    }
+
+    /// Returns the part of the node in choices, if its release records them.
+    pub(crate) fn choice_facts(&self) -> Option<&ChoiceFacts> {
+        self.details.as_ref()?.choice.as_ref()
+    }
+
+    /// Returns the attempt that has made the cluster of the node, if the node knows one.
+    pub(crate) fn finished_choice(&self) -> Option<&FinishedChoice> {
+        let finished = self.choice_facts()?.finished.as_ref();
+        finished.filter(|finished| Some(finished.cluster_id) == self.description.cluster_id)
     }
 
     /// Returns whether an operator has put the cluster of the node in the place of this one.
@@ -263,6 +277,9 @@ impl Body for Details {
             findings.write(out);
             if let Some(inventory) = &self.inventory {
                 inventory.write(out);
+                if let Some(choice) = &self.choice {
+                    choice.write(out);
+                }
             }
         }
     }
@@ -298,6 +315,11 @@ impl Body for Details {
                 .end()
                 .is_err()
                 .then(|| Inventory::read(reader))
+                .transpose()?,
+            choice: reader
+                .end()
+                .is_err()
+                .then(|| ChoiceFacts::read(reader))
                 .transpose()?,
         })
     }

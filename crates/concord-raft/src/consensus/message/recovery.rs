@@ -5,7 +5,7 @@ use concord_core::codec::DecodeError;
 use super::Body;
 use super::wire::{Reader, Writer};
 use crate::limits::{ADDRESS_BYTES_MAX, CALLERS_MAX};
-use crate::phase::next_start::Choice;
+use crate::phase::next_start::{Choice, ChoiceAttempt};
 
 /// Tells a member at which addresses the sender has found a cluster that outranks theirs. The member asks there itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,10 +32,12 @@ pub(crate) enum RecoveryStep {
     /// Become the only member of the recovered cluster.
     Recover,
     /// Freeze, also with a quorum or during a hold, and watch the nodes of the chosen cluster at these addresses. A higher
-    /// attempt replaces a lower one.
+    /// attempt replaces a lower one. For and from release 0.7.0, which records nothing.
     FreezeForChoice(Notice),
     /// Recover, and take the place of the other clusters too.
     Continue(Choice),
+    /// Freeze for a choice, and record the attempt.
+    RecordChoice(ChoiceAttempt),
 }
 
 impl Body for Notice {
@@ -65,6 +67,10 @@ impl Body for RecoveryRequest {
                 out.u8(4);
                 choice.write(out);
             }
+            RecoveryStep::RecordChoice(attempt) => {
+                out.u8(5);
+                attempt.write(out);
+            }
         }
     }
 
@@ -78,6 +84,7 @@ impl Body for RecoveryRequest {
                 2 => RecoveryStep::Recover,
                 3 => RecoveryStep::FreezeForChoice(Notice::read(reader)?),
                 4 => RecoveryStep::Continue(Choice::read(reader)?),
+                5 => RecoveryStep::RecordChoice(ChoiceAttempt::read(reader)?),
                 _ => return Err(reader.error("unknown step of a recovery")),
             },
         })

@@ -10,10 +10,12 @@ use concord_core::machine::Machine;
 use tokio::time::Instant;
 
 use super::{Formation, markers};
+use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::Describe;
 use crate::lifecycle::decision::comparison::Comparison;
 use crate::lifecycle::decision::{self, Answer, Inputs, Source, reasons, survivor};
 use crate::limits::CALLERS_MAX;
+use crate::phase::{Phase, State};
 use crate::ports::PeerIdentity;
 use crate::status::OtherCluster;
 use crate::types::LogPosition;
@@ -31,6 +33,8 @@ pub(super) struct Memory {
     pub(super) callers: BTreeSet<String>,
     /// The addresses whose last answer has shown another cluster that this node may belong in.
     pub(super) had_cluster: BTreeSet<String>,
+    /// The cluster that each of these addresses has last shown.
+    cluster_at: BTreeMap<String, u128>,
     /// The callers whose answer has shown no such cluster, and when.
     ignored: BTreeMap<String, Instant>,
     others: Vec<OtherCluster>,
@@ -75,6 +79,14 @@ impl<M: Machine> Formation<M> {
             false => Vec::new(),
         };
         memory.others = others.take(CALLERS_MAX).collect();
+        let cluster_at = shown.iter().take(CALLERS_MAX).filter_map(|answer| {
+            let id = match &answer.profile {
+                Ok(profile) => profile.description.cluster_id,
+                Err(_) => memory.cluster_at.get(&answer.address).copied(),
+            };
+            Some((answer.address.clone(), id.filter(|id| Some(*id) != own)?))
+        });
+        memory.cluster_at = cluster_at.collect();
         memory.had_cluster = shown
             .iter()
             .take(CALLERS_MAX)
@@ -157,6 +169,16 @@ impl<M: Machine> Formation<M> {
         self.memory.lock().others.clone()
     }
 
+    /// Returns the other clusters that this node has found during its hold, also those that are silent now. During a
+    /// choice, the attempt names them instead.
+    pub(super) fn seen_during_hold(&self) -> Vec<u128> {
+        let is_held = |state: &State| matches!(state.phase, Phase::Held { .. });
+        match self.engine.lifecycle.read(is_held) {
+            true => self.memory.lock().cluster_at.values().copied().collect(),
+            false => Vec::new(),
+        }
+    }
+
     /// Returns the clusters among which an operator must choose, by the last survey.
     pub(crate) fn summaries(&self) -> Vec<ClusterSummary> {
         self.memory.lock().summaries.clone()
@@ -173,6 +195,21 @@ impl<M: Machine> Formation<M> {
             self.mark(markers::BEGINNING, &markers::beginning_text(stated))
                 .await;
         }
+        self.learn_finished_choice(inputs, cluster_id).await;
+    }
+
+    /// Returns whether the cluster of this node has no writes of its own, also in the whole log of this node.
+    pub(crate) fn has_only_inherited_writes(&self) -> bool {
+        let latest = self.engine.views().load();
+        let written = self.contents_of(&latest.view).written;
+        let first = self
+            .marks
+            .lock()
+            .beginning
+            .as_ref()
+            .map(|beginning| beginning.revision);
+        let is_applied = |last: LogPosition| last.index <= latest.applied.get();
+        M::has_data(&latest.view) && Some(written) <= first && self.engine.log.last().is_none_or(is_applied)
     }
 
     /// Returns whether the cluster of this node is the result of choosing this one.

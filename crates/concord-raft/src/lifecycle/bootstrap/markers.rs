@@ -2,19 +2,22 @@
 //!
 //! Each file has the id of its directory, so it no longer applies after a recovery.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use concord_core::ids::Revision;
 use concord_core::machine::Machine;
 
 use super::Formation;
+use super::choice_marks::{parse_attempt, parse_finished};
 use super::last_write::WriteTracker;
+use crate::consensus::message::choice::FinishedChoice;
 use crate::consensus::message::inventory::{Beginning, RecordedHold};
 use crate::consensus::message::profile::RecoveredFrom;
 use crate::error::StartError;
 use crate::lifecycle::decision::epoch::Awaited;
 use crate::limits;
-use crate::phase::next_start::Choice;
+use crate::phase::next_start::{Choice, ChoiceAttempt};
 use crate::ports::Disk;
 use crate::storage::identity::{self, DAMAGED, DataDirectory, EARLIER_EPOCH, GIVEN_UP, LOG};
 use crate::storage::small_file::{self, Kind};
@@ -41,6 +44,12 @@ pub(crate) const HELD: &str = "held";
 /// The cluster of this directory was restored or recovered. The text has its id and its first revision. After a choice, the
 /// highest revision before it follows, then the id of the kept cluster, and those of the others.
 pub(crate) const BEGINNING: &str = "beginning";
+/// The node is frozen until a choice finishes. The text has the attempt.
+pub(crate) const CHOICE_BEGUN: &str = "choice-begun";
+/// A choice has made the cluster of this directory. The text has its id, the end of the log that it continues, and the attempt.
+pub(crate) const CHOICE_FINISHED: &str = "choice-finished";
+/// An operator has given up the former cluster of this node, so it asks for no vote. The file applies with every store id.
+pub(crate) const NO_VOTE: &str = "no-vote";
 /// The history no longer shows the last client write. The text has its revision, the revision up to which keys have only
 /// expired, and its time if that is known.
 pub(crate) const LAST_WRITE: &str = "last-write";
@@ -54,11 +63,14 @@ pub(crate) const RECORD_LOCATION: &str = "record-place";
 /// The marks of a directory.
 #[derive(Debug)]
 pub(crate) struct Marks {
-    pub(super) other_cluster: String,
+    other_cluster: String,
     pub(super) seen_cluster: Option<String>,
     pub(crate) replaced_by: Option<String>,
     pub(super) hold: Option<RecordedHold>,
     pub(super) beginning: Option<Beginning>,
+    pub(super) choice_begun: Option<ChoiceAttempt>,
+    pub(super) choice_finished: Option<FinishedChoice>,
+    pub(super) was_given_up: bool,
     pub(super) writes: WriteTracker,
     pub(super) recovered_from: Option<RecoveredFrom>,
     /// The subdirectory `damaged`, if it has a log.
@@ -66,10 +78,31 @@ pub(crate) struct Marks {
     awaits_record: Option<Awaited>,
     record_location: Option<String>,
     /// The subdirectories with files from before a takeover or a choice, which may have writes that the cluster lacks.
-    kept_files: Vec<PathBuf>,
+    pub(super) kept_files: Vec<PathBuf>,
 }
 
 impl Marks {
+    /// Returns the addresses that the node asks at its start, whatever its settings are.
+    pub(super) fn addresses(&self) -> BTreeSet<String> {
+        // The survivor of a choice may have been away while the others have repeated it.
+        let survived = self
+            .choice_finished
+            .as_ref()
+            .filter(|_| self.recovered_from.is_some());
+        let attempts = self
+            .choice_begun
+            .iter()
+            .chain(survived.map(|finished| &finished.attempt));
+        let chosen = attempts
+            .flat_map(|attempt| &attempt.addresses)
+            .map(String::as_str);
+        self.other_cluster
+            .lines()
+            .chain(chosen)
+            .map(str::to_owned)
+            .collect()
+    }
+
     /// Returns the claim for which the directory was made, until it has served.
     pub(super) const fn claim(&self) -> Option<u128> {
         match self.awaits_record {
@@ -125,6 +158,9 @@ pub(crate) fn check(directory: &DataDirectory) -> Result<Marks, StartError> {
         replaced_by: read(directory, REPLACED)?,
         hold: read(directory, HELD)?.map(|text| parse_hold(&text)),
         beginning: read(directory, BEGINNING)?.and_then(|text| parse_beginning(&text)),
+        choice_begun: read(directory, CHOICE_BEGUN)?.map(|text| parse_attempt(&text)),
+        choice_finished: read(directory, CHOICE_FINISHED)?.and_then(|text| parse_finished(&text)),
+        was_given_up: names.iter().any(|name| name == NO_VOTE),
         writes: WriteTracker::of_mark(read(directory, LAST_WRITE)?.as_deref()),
         // An unreadable folder must not keep the node from starting.
         damaged: identity::has_files(directory.disk(), &root.join(DAMAGED).join(LOG))
@@ -245,7 +281,13 @@ pub(crate) fn write_recovered_from(
     write(disk, &root.join(RECOVERED_FROM), store_id, &text)
 }
 
-fn write(disk: &dyn Disk, path: &Path, store_id: u128, text: &str) -> Result<(), StorageError> {
+/// Keeps the node of a directory from asking for a vote, also after it has got a new store id. Blocks.
+pub(crate) fn write_no_vote(directory: &DataDirectory) -> Result<(), StorageError> {
+    let store_id = directory.stored().identity.store_id;
+    write(directory.disk(), &directory.root().join(NO_VOTE), store_id, "")
+}
+
+pub(super) fn write(disk: &dyn Disk, path: &Path, store_id: u128, text: &str) -> Result<(), StorageError> {
     small_file::write(
         disk,
         path,
@@ -283,6 +325,8 @@ impl<M: Machine> Formation<M> {
             REPLACED => self.marks.lock().replaced_by = Some(text.clone()),
             HELD => self.marks.lock().hold = Some(parse_hold(&text)),
             BEGINNING => self.marks.lock().beginning = parse_beginning(&text),
+            CHOICE_BEGUN => self.marks.lock().choice_begun = Some(parse_attempt(&text)),
+            CHOICE_FINISHED => self.marks.lock().choice_finished = parse_finished(&text),
             AWAITS_RECORD => self.marks.lock().awaits_record = Some(parse_awaited(&text)),
             _ => {}
         }
@@ -321,10 +365,12 @@ impl<M: Machine> Formation<M> {
         self.marks.lock().kept_files.clone()
     }
 
-    /// Removes a mark that a member no longer needs. If it stays, it does no harm.
+    /// Removes a mark that a member no longer needs. If it stays, it loses no data.
     pub(crate) async fn unmark(&self, name: &'static str) {
         let was_marked = match name {
             AWAITS_RECORD => self.marks.lock().awaits_record.take().is_some(),
+            CHOICE_BEGUN => self.marks.lock().choice_begun.take().is_some(),
+            NO_VOTE => std::mem::take(&mut self.marks.lock().was_given_up),
             _ => self.marks.lock().seen_cluster.take().is_some(),
         };
         if let Some(directory) = self.directory().filter(|_| was_marked) {

@@ -9,9 +9,8 @@ use crate::phase::{Freeze, Phase};
 
 /// Returns whether a freeze began before a survey.
 fn has_seen(inputs: &Inputs, freeze: &Freeze) -> bool {
-    inputs
-        .frozen_for
-        .is_some_and(|time| freeze.since.elapsed() >= time)
+    let is_older = |time| freeze.since.elapsed() >= time;
+    inputs.frozen_for.is_some_and(is_older) && inputs.awaits_choice == freeze.is_for_choice
 }
 
 impl<M: Machine> Formation<M> {

@@ -378,8 +378,10 @@ impl<M: Machine> Formation<M> {
             Some(StartMode::Discover(_)) => true,
             Some(StartMode::Alone) | None => false,
         };
+        let description = self.describe(asked);
+        let is_for_member = description.acquaintance == Acquaintance::Member;
         Profile {
-            description: self.describe(asked),
+            description,
             at_address: at_address.map(|(id, peer)| Seat {
                 node_id: NodeId::new(*id),
                 peer: peer.clone(),
@@ -395,7 +397,7 @@ impl<M: Machine> Formation<M> {
             founders: self.founder_count().unwrap_or(0),
             promised: self.promises.held().map(|promise| promise.cluster_id),
             token: self.rules.token,
-            details: Some(self.details()),
+            details: Some(self.details(is_for_member)),
         }
     }
 
@@ -412,7 +414,7 @@ impl<M: Machine> Formation<M> {
         has_heard && engine.leadership().borrow().leader.is_some()
     }
 
-    fn details(&self) -> Details {
+    fn details(&self, is_for_member: bool) -> Details {
         let (engine, metrics) = (&self.engine, self.engine.metrics());
         let (latest, members) = (engine.views().load(), metrics.membership_config.membership());
         let seat = |id: &u64| {
@@ -437,13 +439,7 @@ impl<M: Machine> Formation<M> {
             cluster_name: self.rules.cluster_name.clone(),
             has_seen_cluster,
             is_held: is_held(&phase),
-            is_recovering: matches!(
-                phase,
-                Phase::Restarting(Restart {
-                    next: NextStart::Recover(_),
-                    ..
-                })
-            ),
+            is_recovering: is_recovering(&phase),
             requires_tokens: self
                 .requires_tokens
                 .get()
@@ -472,6 +468,7 @@ impl<M: Machine> Formation<M> {
                 record: self.epochs.stated_record(),
             }),
             inventory: Some(self.inventory(&latest.view)),
+            choice: Some(self.choice_facts(is_for_member)),
         }
     }
 
@@ -489,6 +486,16 @@ impl<M: Machine> Formation<M> {
     }
 }
 
+const fn is_recovering(phase: &Phase) -> bool {
+    matches!(
+        phase,
+        Phase::Restarting(Restart {
+            next: NextStart::Recover(_),
+            ..
+        })
+    )
+}
+
 fn is_held(phase: &Phase) -> bool {
     matches!(
         phase.unfrozen(),
@@ -498,6 +505,7 @@ fn is_held(phase: &Phase) -> bool {
                 next: NextStart::Enter { .. }
                     | NextStart::Follow { .. }
                     | NextStart::GiveUp(_)
+                    | NextStart::Withdraw(_)
                     | NextStart::Epoch(_),
                 ..
             })

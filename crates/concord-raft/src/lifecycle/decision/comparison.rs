@@ -1,5 +1,7 @@
 //! Compares the clusters of a deployment for an operator, and decides whether the choice of one can be carried out (ADR 120).
 
+mod warnings;
+
 use std::collections::BTreeSet;
 
 use concord_core::clusters::ClusterSummary;
@@ -12,7 +14,7 @@ use crate::cluster_id;
 use crate::consensus::message::admin::Seat;
 use crate::consensus::message::profile::Profile;
 use crate::limits::CALLERS_MAX;
-use crate::phase::next_start::Choice;
+use crate::phase::next_start::{Choice, ChoiceAttempt};
 
 /// One of the compared clusters.
 #[derive(Clone, Debug)]
@@ -76,7 +78,7 @@ impl Side {
         missing.map(|voter| voter.peer.address.as_str()).collect()
     }
 
-    fn has_majority(&self) -> bool {
+    pub(crate) fn has_majority(&self) -> bool {
         let has_most =
             |voters: &Vec<Seat>| voters.iter().filter(|voter| self.answers(voter)).count() * 2 > voters.len();
         self.voters().iter().all(has_most)
@@ -90,6 +92,74 @@ impl Side {
     fn choice(&self) -> Option<&Choice> {
         self.profiles().find_map(|node| node.beginning()?.choice.as_ref())
     }
+
+    /// Returns the attempts for which its nodes are frozen.
+    fn begun(&self) -> impl Iterator<Item = &ChoiceAttempt> {
+        self.profiles()
+            .filter_map(|node| node.choice_facts()?.begun.as_ref())
+    }
+
+    /// Checks that its nodes would wait for their survivor, and join it.
+    pub(crate) fn check_can_follow(&self) -> Result<(), String> {
+        let survivor = self.survivor()?;
+        let others = || self.nodes.iter().filter(|node| node.address != survivor.address);
+        if let Some(node) = others().find(|node| !may_join(&node.profile)) {
+            return Err(format!(
+                "{} has cluster.replace_damaged = false, so it would not join the chosen cluster again. Start that node with \
+                 the setting on",
+                node.address
+            ));
+        }
+        // I28: release 0.7.0 ends its freeze after a while, and then gives up the writes that it has acknowledged since.
+        let waits = |voter: &&Seat| {
+            survivor.profile.is_of(voter)
+                || self
+                    .profiles()
+                    .any(|node| node.is_of(voter) && node.choice_facts().is_some())
+        };
+        let has_quorum =
+            |voters: &Vec<Seat>| voters.iter().filter(|voter| !waits(voter)).count() * 2 > voters.len();
+        let votes = |node: &Participant| {
+            self.voters()
+                .iter()
+                .flatten()
+                .any(|voter| node.profile.is_of(voter))
+        };
+        match others().find(|node| node.profile.choice_facts().is_none() && votes(node)) {
+            Some(old) if self.voters().iter().all(has_quorum) => Err(format!(
+                "{} has release 0.7.0, with which an interrupted choice can lose writes. Upgrade that node with its data \
+                 directory",
+                old.address
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+/// Returns whether the settings of a node let it join another cluster. Release 0.7.0 does not state that.
+fn may_join(node: &Profile) -> bool {
+    node.choice_facts().is_none_or(|facts| facts.may_join)
+}
+
+/// Returns the clusters that the nodes of one cluster wait for: those of their holds, and those of an unfinished choice.
+fn awaited_by(inputs: &Inputs, cluster_id: u128) -> Vec<u128> {
+    let mut awaited = Vec::new();
+    for (_, node) in inputs.nodes_of(cluster_id) {
+        awaited.extend(
+            node.inventory()
+                .and_then(|inventory| inventory.hold)
+                .map(|hold| hold.other),
+        );
+        awaited.extend(node.findings().and_then(|found| found.yields_to));
+        if let Some(facts) = node.choice_facts() {
+            awaited.extend(&facts.seen);
+            awaited.extend(facts.begun.iter().flat_map(|attempt| &attempt.clusters));
+        }
+    }
+    let is_own = inputs.own.description.cluster_id == Some(cluster_id);
+    let successor = inputs.replaced_by.as_ref().filter(|_| is_own);
+    awaited.extend(successor.map(|id| u128::from_str_radix(id, 16).unwrap_or(0)));
+    awaited
 }
 
 impl Comparison {
@@ -111,28 +181,31 @@ impl Comparison {
             .filter(|id| inputs.nodes_of(*id).next().is_some())
             .collect();
         ids.extend(named);
-        let hold = own_id.and_then(|own| inputs.hold_of(own));
-        let successor = inputs
-            .replaced_by
-            .as_ref()
-            .map(|id| u128::from_str_radix(id, 16).unwrap_or(0));
-        let yields_to = inputs.own.findings().and_then(|found| found.yields_to);
-        let has_successor = |silent: u128| {
-            ids.iter().any(|id| {
-                cluster_id::replaces(*id, silent) && Some(*id) != own_id || inputs.is_chosen_over(*id, silent)
-            })
-        };
-        let awaited = [hold.map(|hold| hold.other), successor, yields_to]
-            .into_iter()
-            .flatten();
-        let awaited: Vec<u128> = awaited.filter(|id| !has_successor(*id)).collect();
+        // I28: a silent cluster that the choice leaves out could stop the chosen one when it returns.
+        let awaited = ids.iter().flat_map(|waiting| {
+            let has_successor = |silent: &u128| {
+                ids.iter().any(|id| {
+                    (cluster_id::replaces(*id, *silent) && id != waiting)
+                        || inputs.is_chosen_over(*id, *silent)
+                })
+            };
+            let mut awaited = awaited_by(inputs, *waiting);
+            awaited.retain(|silent| !has_successor(silent));
+            awaited
+        });
+        let awaited: Vec<u128> = awaited.collect();
+        let holds: Vec<_> = ids.iter().filter_map(|id| inputs.hold_of(*id)).collect();
         ids.extend(awaited);
         let side = |id: u128| Side {
             id,
             nodes: Participant::all_of(inputs, id),
             serves: inputs.serves(id),
             has_quorum: inputs.has_quorum(id),
-            recorded_revision: hold.filter(|hold| hold.other == id).map(|hold| hold.revision),
+            recorded_revision: holds
+                .iter()
+                .filter(|hold| hold.other == id)
+                .map(|hold| hold.revision)
+                .max(),
         };
         Self {
             sides: ids.into_iter().map(side).collect(),
@@ -183,7 +256,9 @@ impl Comparison {
         for side in &self.sides {
             facts.extend(side.id.to_le_bytes());
             if side.id == kept {
-                facts.extend(side.missing_voters().into_iter().flat_map(str::bytes));
+                // Beside a majority, a silent voter has no acknowledged write of its own. It may be the failed survivor.
+                let missing = side.missing_voters().into_iter().filter(|_| !side.has_majority());
+                facts.extend(missing.flat_map(str::bytes));
             } else if let Some(contents) = contents_of(side.profiles()) {
                 facts.extend(contents.written.get().to_le_bytes());
             }
@@ -191,46 +266,28 @@ impl Comparison {
         format!("{:08x}", crc32c::crc32c(&facts))
     }
 
-    /// Returns what an operator should know before a choice.
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        let warning = |side: &Side| {
-            let (id, missing) = (side.id, Vec::from_iter(side.missing_voters()).join(", "));
-            if side.nodes.is_empty() {
-                Some(format!(
-                    "no node of cluster {id:032x} answers. If it is only cut off, it may still serve clients"
-                ))
-            } else if !side.has_majority() {
-                Some(format!(
-                    "most voters of cluster {id:032x} do not answer: {missing}. They may have later writes, which even \
-                     the choice of this cluster gives up. If they are only cut off, they may still serve clients"
-                ))
-            } else {
-                None
-            }
-        };
-        self.sides
-            .iter()
-            .filter(|_| self.sides.len() > 1)
-            .filter_map(warning)
-            .collect()
-    }
-
     /// Decides what the choice of a cluster needs. `keep` may also be the id that the cluster had before an earlier attempt.
-    pub(crate) fn work(&self, inputs: &Inputs, keep: u128) -> Result<Work, String> {
-        let side = self.find(keep)?;
+    pub(crate) fn work(&self, inputs: &Inputs, keep: u128, confirmed: Option<&str>) -> Result<Work, String> {
+        let side = self.find(inputs, keep, confirmed)?;
         let others = || self.sides.iter().filter(|other| other.id != side.id);
         if side.nodes.iter().any(|node| node.details.is_recovering) {
             return Ok(Work::Begun(side.id));
         }
-        if let Some(done) = side
-            .choice()
-            .filter(|choice| others().all(|other| choice.ends(other.id)))
-        {
+        if let Some(done) = side.choice().filter(|_| self.has_ended_all(inputs, side)) {
             return Ok(Work::Begun(done.kept));
         }
-        if others().next().is_none() {
+        if others().next().is_none() && side.begun().next().is_none() {
             return Err(format!(
                 "cluster {keep:032x} is the only one that answers, so there is nothing to choose"
+            ));
+        }
+        // I28: a node may have missed the end of its choice, and a later recovery. Its old command must not give that up.
+        let is_new = |other: &&Side| side.begun().any(|attempt| attempt.leaves_out(other.id));
+        if let Some(new) = others().find(is_new).filter(|_| confirmed.is_none()) {
+            return Err(format!(
+                "cluster {:032x} was no part of the unfinished choice. Compare the clusters with `concord cluster choose`, and \
+                 name a plan",
+                new.id
             ));
         }
         if inputs.rules.from_archive || inputs.rules.members_only {
@@ -251,7 +308,17 @@ impl Comparison {
                 old.address
             ));
         }
-        side.survivor()?;
+        side.check_can_follow()?;
+        if !inputs.may_return
+            && inputs
+                .own
+                .description
+                .cluster_id
+                .is_some_and(|own| own != side.id)
+        {
+            return Err("this node has cluster.replace_damaged = false, so it would not join the chosen cluster. Send the \
+                        command to a node of that cluster".to_owned());
+        }
         // I5: only a majority is sure to have all acknowledged writes.
         if side.has_quorum && !side.has_majority() {
             return Err(format!(
@@ -262,8 +329,26 @@ impl Comparison {
         Ok(Work::Recover(side.id))
     }
 
-    fn find(&self, keep: u128) -> Result<&Side, String> {
-        let successors = self.sides.iter().filter_map(|side| Some((side, side.choice()?)));
+    /// Returns whether a finished choice has made a cluster, and the nodes of all others follow it without a further one.
+    fn has_ended_all(&self, inputs: &Inputs, side: &Side) -> bool {
+        let follows = |other: &Side| {
+            inputs.is_chosen_over(side.id, other.id)
+                && !other.profiles().any(|node| inputs.has_more_than(node, side.id))
+        };
+        side.choice().is_some()
+            && side.begun().next().is_none()
+            && self.sides.iter().filter(|other| other.id != side.id).all(follows)
+    }
+
+    /// Returns the cluster that an operator means.
+    fn find(&self, inputs: &Inputs, keep: u128, confirmed: Option<&str>) -> Result<&Side, String> {
+        let is_replaced = |side: &Side| {
+            self.sides
+                .iter()
+                .any(|later| inputs.is_chosen_over(later.id, side.id))
+        };
+        let successors = self.sides.iter().filter(|side| !is_replaced(side));
+        let successors = successors.filter_map(|side| Some((side, side.choice()?)));
         let successors: Vec<_> = successors.filter(|(_, choice)| choice.ends(keep)).collect();
         let known = || {
             let ids = self.sides.iter().map(|side| format!("{:032x}", side.id));
@@ -273,7 +358,27 @@ impl Comparison {
             [] => self
                 .side(keep)
                 .ok_or_else(|| format!("cluster {keep:032x} is unknown. This node has found: {}", known())),
-            [(side, choice)] if choice.kept == keep => Ok(side),
+            [(side, choice)] if choice.kept == keep => {
+                let has_more =
+                    |ended: &&Side| ended.profiles().any(|node| inputs.has_more_than(node, side.id));
+                let Some(ended) = self
+                    .side(keep)
+                    .filter(has_more)
+                    .or_else(|| self.sides.iter().find(has_more))
+                else {
+                    return Ok(side);
+                };
+                // I28: a repeated command gives up neither of the two. Only the plan shows that the operator has seen both.
+                if ended.id == keep && confirmed == Some(self.plan(keep).as_str()) {
+                    return Ok(ended);
+                }
+                Err(format!(
+                    "cluster {keep:032x} was chosen, and continues as {:032x}. But a node of cluster {:032x} may have writes \
+                     that it lacks. Compare them with `concord cluster choose`, and name a plan. To give the successor up, stop its \
+                     clients before that",
+                    side.id, ended.id
+                ))
+            }
             [(side, _)] => Err(format!(
                 "cluster {keep:032x} was given up for cluster {:032x}. Its nodes keep its files",
                 side.id
@@ -295,11 +400,42 @@ impl Comparison {
         }
     }
 
+    /// Returns what the nodes record of an attempt to keep a cluster. Its id is at least `proposed_id`.
+    pub(crate) fn attempt(&self, kept: u128, proposed_id: u128) -> ChoiceAttempt {
+        let (chosen, begun) = (self.side(kept), || self.sides.iter().flat_map(Side::begun));
+        let others = self.sides.iter().map(|side| side.id).filter(|id| *id != kept);
+        let nodes = chosen.into_iter().flat_map(|side| &side.nodes);
+        let mut attempt = ChoiceAttempt {
+            // Only a higher id takes a freeze over, and the clock of an earlier attempt may have been ahead.
+            id: begun()
+                .map(|earlier| earlier.id.saturating_add(1))
+                .fold(proposed_id, u128::max),
+            has_majority: chosen.is_some_and(Side::has_majority),
+            clusters: std::iter::once(kept).chain(others).collect(),
+            earlier: Vec::new(),
+            addresses: nodes.map(|node| node.address.clone()).take(CALLERS_MAX).collect(),
+        };
+        attempt.replace(begun());
+        attempt
+    }
+
     pub(crate) fn choice(&self, kept: u128) -> Choice {
-        let ids = self.sides.iter().map(|side| side.id);
+        let mut given_up: Vec<u128> = self
+            .sides
+            .iter()
+            .map(|side| side.id)
+            .filter(|id| *id != kept)
+            .collect();
+        // A cluster that was given up for the chosen one stays so, also if it is silent.
+        let earlier = self.side(kept).and_then(Side::choice);
+        for id in earlier.iter().flat_map(|earlier| &earlier.given_up) {
+            if given_up.len() < CALLERS_MAX && !given_up.contains(id) {
+                given_up.push(*id);
+            }
+        }
         Choice {
             kept,
-            given_up: ids.filter(|id| *id != kept).collect(),
+            given_up,
             issued: self
                 .sides
                 .iter()

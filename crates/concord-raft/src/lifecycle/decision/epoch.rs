@@ -415,6 +415,7 @@ impl Found<'_> {
                     cluster_id: ANY_CLUSTER,
                     generation: 1,
                     was_voter: false,
+                    is_given_up: false,
                     through: members.through,
                 },
                 has_more,

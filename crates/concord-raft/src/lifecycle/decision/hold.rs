@@ -63,6 +63,7 @@ fn beside(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> Hold {
     let lasts = is_replaced || recorded.is_some() || inputs.replaced_by.is_some();
     Hold {
         reason: match is_successor {
+            _ if inputs.has_more_than(&inputs.own, other.id) => reasons::has_more_than(other.id),
             _ if is_chosen => reasons::given_up(other.id),
             true => reasons::replaced(&inputs.rules, &format!("{:032x}", other.id)),
             false => reasons::second_cluster(inputs, other),

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -221,12 +222,6 @@ impl Inputs {
             .find_map(|(_, node)| node.inventory()?.hold)
     }
 
-    /// Returns whether an operator has put one cluster in the place of another.
-    pub(super) fn is_chosen_over(&self, cluster_id: u128, ended: u128) -> bool {
-        self.nodes_of(cluster_id)
-            .any(|(_, node)| node.is_chosen_over(ended))
-    }
-
     /// Returns the highest revision among the answering nodes of a cluster.
     pub(super) fn revision_of(&self, cluster_id: u128) -> Revision {
         let details = self
@@ -243,6 +238,18 @@ impl Inputs {
     fn shares_seed(&self, theirs: &Details) -> bool {
         self.own
             .states(|own| own.seeds.iter().any(|seed| theirs.seeds.contains(seed)))
+    }
+
+    fn has_equal_seeds(&self, theirs: &Details) -> bool {
+        self.own.states(|own| {
+            !own.seeds.is_empty() && BTreeSet::from_iter(&own.seeds) == BTreeSet::from_iter(&theirs.seeds)
+        })
+    }
+
+    /// An IP address is no name: it can pass to another deployment.
+    fn shares_seed_name(&self, theirs: &Details) -> bool {
+        let is_shared = |seed: &String| seed.parse::<SocketAddr>().is_err() && theirs.seeds.contains(seed);
+        self.own.states(|own| own.seeds.iter().any(is_shared))
     }
 
     pub(super) fn cluster_name(&self) -> Option<&str> {
@@ -274,17 +281,17 @@ impl Inputs {
         };
         match own.cluster_name.as_ref().zip(theirs.cluster_name.as_ref()) {
             Some((own, theirs)) => own == theirs,
-            None => {
-                !own.seeds.is_empty() && BTreeSet::from_iter(&own.seeds) == BTreeSet::from_iter(&theirs.seeds)
-            }
+            None => self.has_equal_seeds(theirs),
         }
     }
 
-    /// Returns whether a node has the seed name of this one. Of an earlier release, only DNS says that.
+    /// Returns whether a node has the seed name of this one, or all of its seeds. Of an earlier release, only DNS says that.
     pub(super) fn is_under_own_name(&self, answer: &Answer, node: &Profile) -> bool {
-        self.resolves_seeds
-            && !self.has_other_name(node)
-            && (answer.source == Source::Settings || node.details.is_some())
+        let has_own_seeds = match &node.details {
+            Some(theirs) => self.shares_seed_name(theirs) || self.has_equal_seeds(theirs),
+            None => answer.source == Source::Settings,
+        };
+        self.resolves_seeds && !self.has_other_name(node) && has_own_seeds
     }
 
     /// Returns whether an answer shows another cluster that this node may belong in. An equal node id proves nothing,
@@ -294,7 +301,7 @@ impl Inputs {
         let Some(theirs) = node.description.cluster_id.filter(|theirs| Some(*theirs) != own) else {
             return false;
         };
-        if own.is_some_and(|own| node.is_chosen_over(own) || self.has_same_settings(node)) {
+        if own.is_some_and(|own| self.is_chosen_over(theirs, own) || self.has_same_settings(node)) {
             return true;
         }
         if answer.source == Source::Settings {

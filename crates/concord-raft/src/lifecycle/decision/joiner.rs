@@ -149,6 +149,7 @@ fn place(cluster: &Cluster<'_>, generation: u32) -> Place {
         cluster_id: cluster.id,
         generation,
         was_voter: cluster.profile.asker_votes,
+        is_given_up: false,
         through: cluster.through.clone(),
     }
 }

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
+use super::chosen::Fate;
 use super::inputs::Cluster;
 use super::{Cause, Decision, Inputs, NextStart, Place, Restart, hold, rank, reasons};
 use crate::consensus::message::admin::{Acquaintance, Seat};
 use crate::consensus::message::profile::Profile;
 use crate::consensus::message::{self, Refusal};
-use crate::generation;
 use crate::mutants::mutant;
 use crate::storage::identity::ANY_CLUSTER;
+use crate::{cluster_id, generation};
 
-/// How long a member stays frozen if no node recovers the cluster. The node that froze it may have ended.
+/// How long a member stays frozen if no node recovers the cluster. The node that froze it may have ended. This does not
+/// apply to a choice.
 const FROZEN_MAX: Duration = Duration::from_secs(30);
 
 /// Returns why a member stops whose new address the leader has refused.
@@ -91,15 +93,21 @@ fn beside_others(inputs: &Inputs) -> Decision {
     let own_id = inputs.own.description.cluster_id.unwrap_or_default();
     let others = inputs.other_clusters();
     let is_chosen = |other: &Cluster<'_>| inputs.is_chosen_over(other.id, own_id);
+    let has_ended = |other: &Cluster<'_>| {
+        others
+            .iter()
+            .any(|later| inputs.is_chosen_over(later.id, other.id))
+    };
     // A cluster that has itself yielded is of no use.
     let outranking = others
         .iter()
         .filter(|other| rank::yields_to(inputs, other))
-        .min_by_key(|other| (!is_chosen(other), other.profile.is_held()));
+        .min_by_key(|other| (!is_chosen(other), has_ended(other), other.profile.is_held()));
     let is_recovering = |(_, node): (_, &Profile)| node.states(|details| details.is_recovering);
+    let is_lasting = inputs.awaits_choice && !mutant!("timer-ends-a-choice");
     let is_frozen = inputs
         .frozen_for
-        .is_some_and(|time| time < FROZEN_MAX || inputs.found().any(is_recovering));
+        .is_some_and(|time| is_lasting || time < FROZEN_MAX || inputs.found().any(is_recovering));
     // During a choice, the rank no longer counts.
     let awaits_choice = is_frozen && inputs.awaits_choice;
     let next = outranking.filter(|other| !awaits_choice || is_chosen(other));
@@ -107,15 +115,24 @@ fn beside_others(inputs: &Inputs) -> Decision {
         return Decision::Restart(restart);
     }
     match hold::decide(inputs, outranking, &others) {
-        Some(hold) if !awaits_choice => Decision::Hold(hold),
+        Some(hold) if !awaits_choice || next.is_some_and(|other| is_left_behind(inputs, other.id)) => {
+            Decision::Hold(hold)
+        }
         _ if is_frozen => Decision::AwaitRecovery,
         _ if inputs.is_sole_voter && inputs.is_listening => Decision::Listen,
         _ => Decision::Serve,
     }
 }
 
-/// I5: a member gives its directory up only for a cluster that serves, and that has all of its acknowledged writes or was
-/// chosen by an operator.
+/// Returns whether a choice has finished, and this node cannot join its successor. A successor that it has recorded before is
+/// not the end of the attempt for which it is frozen now.
+fn is_left_behind(inputs: &Inputs, successor: u128) -> bool {
+    (!inputs.may_return || inputs.has_more_than(&inputs.own, successor))
+        && inputs.replaced_by != Some(format!("{successor:032x}"))
+}
+
+/// I5: a member gives its directory up only for a cluster that serves, and that has all of its acknowledged writes, unless an
+/// operator has given them up.
 fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
     if !inputs.may_return
         || inputs.has_other_token(other.profile.at_address.as_ref())
@@ -126,11 +143,10 @@ fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
     let (own, own_id) = (&inputs.own, inputs.own.description.cluster_id?);
     // Under etcd's rules, an operator must announce each member first.
     let joins_by_itself = !inputs.rules.members_only;
+    let fate = inputs.fate(other.id, own_id).filter(|_| joins_by_itself);
     let kept_upto = inputs
-        .nodes_of(other.id)
-        .filter_map(|(_, node)| node.details.as_ref()?.recovered_from)
-        .find(|from| from.cluster_id == own_id && joins_by_itself)
-        .map(|from| from.last)
+        .inherited_log(other.id, own_id)
+        .filter(|_| joins_by_itself)
         .filter(|kept| own.states(|own| own.last <= Some(*kept)) || mutant!("later-log-follows-a-recovery"));
     // With several members, a write may be in flight until they have stopped serving.
     let is_unused = own.is_unused()
@@ -138,14 +154,10 @@ fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
         || (own.states(|own| own.last.is_none()) && joins_by_itself)
         || mutant!("sole-voter-gives-up-its-writes");
     let place = Place {
-        // An unused cluster may itself yield to a third one.
-        cluster_id: if other.profile.is_unused() {
-            ANY_CLUSTER
-        } else {
-            other.id
-        },
+        cluster_id: cluster_to_join(inputs, other),
         generation: 1,
-        was_voter: kept_upto.is_some() && own.asker_votes,
+        was_voter: (kept_upto.is_some() || fate.is_some_and(Fate::may_vote)) && own.asker_votes,
+        is_given_up: fate.is_some_and(|fate| !fate.may_vote()),
         through: other.through.clone(),
     };
     let (address, node_id) = (other.address, inputs.seat().node_id);
@@ -154,13 +166,10 @@ fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
         None if is_unused => {
             format!("this node has no writes of clients, and belongs in the cluster of {address}")
         }
-        None if inputs.is_chosen_over(other.id, own_id) && joins_by_itself => {
-            return Some(Restart {
-                reason: format!("an operator has chosen the cluster of {address}, and this node joins it"),
-                next: NextStart::GiveUp(place),
-            });
+        None => {
+            let reason = format!("an operator has chosen the cluster of {address}, and this node joins it");
+            return follow_choice(inputs, other.id, fate?, place).map(|next| Restart { reason, next });
         }
-        None => return None,
     };
     let next = NextStart::Enter {
         node_id,
@@ -168,4 +177,31 @@ fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
         kept_upto,
     };
     Some(Restart { reason, next })
+}
+
+/// Returns the cluster that the next directory may join, with its successors.
+fn cluster_to_join(inputs: &Inputs, other: &Cluster<'_>) -> u128 {
+    // An unused cluster may itself yield to a third one.
+    if other.profile.is_unused() {
+        return ANY_CLUSTER;
+    }
+    // The survivor may fail before this node has joined. A repeated choice then makes another successor of the chosen cluster.
+    let chosen = inputs.choice_of(other.id).map(|choice| choice.kept);
+    chosen
+        .filter(|chosen| cluster_id::replaces(other.id, *chosen))
+        .unwrap_or(other.id)
+}
+
+/// Decides whether a node follows a choice although the successor does not continue its log.
+fn follow_choice(inputs: &Inputs, successor: u128, fate: Fate, place: Place) -> Option<NextStart> {
+    let own = &inputs.own;
+    match fate {
+        Fate::GivenUp => Some(NextStart::GiveUp(place)),
+        // I28: the operator has chosen these writes.
+        Fate::Kept => None,
+        Fate::EarlierAttempt { .. } => {
+            let shows_all_writes = inputs.is_held && own.last().is_none_or(|last| last.index <= own.applied);
+            (shows_all_writes && !inputs.has_more_than(own, successor)).then_some(NextStart::Withdraw(place))
+        }
+    }
 }

@@ -171,6 +171,14 @@ pub(super) fn given_up(chosen: u128) -> String {
     )
 }
 
+pub(super) fn has_more_than(chosen: u128) -> String {
+    format!(
+        "an operator has put cluster {chosen:032x} in the place of the cluster of this node, but this node may have writes \
+         that it lacks. This node keeps its files and serves no client. Run `concord cluster choose`: see \"Two clusters\" in \
+         docs/operations/outage.md"
+    )
+}
+
 /// Returns what a member without a quorum says in place of [`quorum_lost`].
 pub(crate) fn leftover(rules: &StartRules, serving: &OtherCluster) -> String {
     format!(

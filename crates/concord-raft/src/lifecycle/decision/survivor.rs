@@ -107,7 +107,14 @@ pub(crate) fn participants(inputs: &Inputs) -> Result<Participants, String> {
         ));
     }
     if inputs.has_quorum(cluster_id) && !mutant!("recovery-ignores-the-quorum") {
-        return Err(HAS_QUORUM.to_owned());
+        return Err(match inputs.hold_of(cluster_id) {
+            Some(hold) => format!(
+                "the cluster has a quorum, but has stopped for cluster {:032x}. {}",
+                hold.other,
+                reasons::how_to_choose(&inputs.rules)
+            ),
+            None => HAS_QUORUM.to_owned(),
+        });
     }
     let nodes = Participant::all_of(inputs, cluster_id);
     for Participant { address, profile, .. } in &nodes {

@@ -1,5 +1,7 @@
 //! Decisions that depend on a race, or on another release. `tests/cluster/life_cycle.rs` has the table of accidents.
 
+pub(super) mod nodes;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -10,6 +12,7 @@ use super::*;
 use crate::cluster_id::{self, Origin};
 use crate::config::StartRules;
 use crate::consensus::message::admin::{Acquaintance, Description, PromiseRequest};
+use crate::consensus::message::choice::ChoiceFacts;
 use crate::consensus::message::inventory::Inventory;
 use crate::consensus::message::profile::{Details, Findings, Profile};
 use crate::consensus::message::{decode_answer, encode_answer};
@@ -126,6 +129,10 @@ pub(super) fn member(id: u64, cluster_id: u128, revision: u64) -> Profile {
                 hold: None,
                 others: Vec::new(),
                 has_damaged: false,
+            }),
+            choice: Some(ChoiceFacts {
+                may_join: true,
+                ..ChoiceFacts::default()
             }),
             ..Details::default()
         }),
@@ -245,6 +252,10 @@ fn the_committed_bytes_of_a_profile_are_read_with_later_fields() {
     );
 
     profile.details.as_mut().unwrap().inventory = member(1, 1, 1).inventory().cloned();
+    let latest = encode_answer(&Ok(profile.clone()));
+    assert_eq!(decode_answer(&latest), Ok(Ok(profile.clone())), "release 0.7.0");
+
+    profile.details.as_mut().unwrap().choice = Some(ChoiceFacts::default());
     let latest = encode_answer(&Ok(profile.clone()));
     assert_eq!(
         decode_answer(&[&latest[..], b"later"].concat().into()),

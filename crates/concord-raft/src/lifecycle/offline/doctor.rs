@@ -232,7 +232,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
 }
 
 /// The names that a data directory may have.
-const OURS: [&str; 30] = [
+const OURS: [&str; 33] = [
     LOCK,
     IDENTITY,
     RESTORING,
@@ -243,6 +243,9 @@ const OURS: [&str; 30] = [
     markers::SEEN_CLUSTER,
     markers::RECOVERED_FROM,
     markers::BEGINNING,
+    markers::CHOICE_BEGUN,
+    markers::CHOICE_FINISHED,
+    markers::NO_VOTE,
     markers::LAST_WRITE,
     markers::AWAITS_RECORD,
     markers::RECORD_LOCATION,

@@ -54,7 +54,9 @@ pub(crate) fn begin_epoch<M: Machine>(
         applied: log_id(new.epoch.saturating_mul(TERMS_PER_EPOCH), last.get()),
         node_id: former.node_id,
     };
-    let saved = successor.write((root, &disk), now, entropy, mark)?.saved;
+    let saved = successor
+        .write((root, &disk), now, entropy, |new| mark(new.store_id))?
+        .saved;
     // I28: the new state has all that the directory had only if it follows the directory's own cluster.
     if former.cluster_id.is_some_and(|own| own != new.cluster_id) {
         return Ok(Some(keep_for_good(

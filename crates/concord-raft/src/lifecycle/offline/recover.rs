@@ -17,9 +17,10 @@ use super::rebuilt::Rebuilt;
 use super::replace_state::Exchange;
 use super::successor::{Succession, Successor};
 use crate::cluster_id::{Lineage, Origin};
+use crate::consensus::message::choice::FinishedChoice;
 use crate::consensus::message::profile::RecoveredFrom;
-use crate::lifecycle::bootstrap::markers;
-use crate::phase::next_start::Choice;
+use crate::lifecycle::bootstrap::{choice_marks, markers};
+use crate::phase::next_start::{Choice, ChoiceAttempt};
 use crate::ports::{Disk, DiskLock, Entropy, PeerIdentity};
 use crate::storage::identity::{self, DataDirectory, IDENTITY, LOG, RECOVERING};
 use crate::storage::log;
@@ -216,11 +217,12 @@ impl<M: Machine> Survivor<M> {
     fn replace_cluster(
         self,
         origin: Origin,
-        choice: Option<Choice>,
+        choice: Option<(Choice, ChoiceAttempt)>,
         now: Timestamp,
         entropy: &dyn Entropy,
     ) -> Result<Forced, OfflineError> {
         let (former, last) = (self.facts.identity.cluster_id, self.applied.into());
+        let (choice, attempt) = choice.unzip();
         let successor = Successor {
             succession: Succession::Recovery {
                 former,
@@ -234,14 +236,18 @@ impl<M: Machine> Survivor<M> {
             applied: log_id(self.facts.latest_term.get(), self.applied.index),
             node_id: self.facts.identity.node_id,
         };
-        let mark = |store_id: u128| {
+        let mark = |identity: &PeerIdentity| {
+            let (disk, store_id) = (&*self.disk, identity.store_id);
+            if let Some((attempt, cluster_id)) = attempt.zip(identity.cluster_id) {
+                let finished = FinishedChoice {
+                    cluster_id,
+                    last,
+                    attempt,
+                };
+                choice_marks::write_finished(disk, &self.root, store_id, &finished)?;
+            }
             former.map_or(Ok(()), |cluster_id| {
-                markers::write_recovered_from(
-                    &*self.disk,
-                    &self.root,
-                    store_id,
-                    RecoveredFrom { cluster_id, last },
-                )
+                markers::write_recovered_from(disk, &self.root, store_id, RecoveredFrom { cluster_id, last })
             })
         };
         successor.write((&self.root, &self.disk), now, entropy, mark)
@@ -251,7 +257,7 @@ impl<M: Machine> Survivor<M> {
 /// Recovers the cluster in the directory of a node that has just stopped for that purpose.
 pub(crate) fn recover_running<M: Machine>(
     directory: &DataDirectory,
-    choice: Option<Choice>,
+    choice: Option<(Choice, ChoiceAttempt)>,
     now: Timestamp,
     entropy: &dyn Entropy,
 ) -> Result<Forced, OfflineError> {

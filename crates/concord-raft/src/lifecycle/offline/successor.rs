@@ -14,7 +14,7 @@ use crate::consensus::message::inventory::Beginning;
 use crate::lifecycle::assertions::{self, BrokenRule};
 use crate::lifecycle::bootstrap::markers;
 use crate::phase::next_start::Choice;
-use crate::ports::{Disk, Entropy};
+use crate::ports::{Disk, Entropy, PeerIdentity};
 use crate::storage_error::StorageError;
 use crate::types::LogId;
 
@@ -118,13 +118,13 @@ pub(super) struct Successor<M> {
 impl<M: Machine> Successor<M> {
     /// Writes the cluster, and keeps the former files. Blocks.
     ///
-    /// `mark` gets the new store id, before the new state becomes that of the directory.
+    /// `mark` gets the new identity, before the new state becomes that of the directory.
     pub(super) fn write(
         mut self,
         (root, disk): (&Path, &Arc<dyn Disk>),
         now: Timestamp,
         entropy: &dyn Entropy,
-        mark: impl FnOnce(u128) -> Result<(), StorageError>,
+        mark: impl FnOnce(&PeerIdentity) -> Result<(), StorageError>,
     ) -> Result<Forced, OfflineError> {
         let known = M::revision_of(&self.machine.view());
         if matches!(self.succession, Succession::Recovery { .. }) {
@@ -149,7 +149,7 @@ impl<M: Machine> Successor<M> {
             self.applied,
             &self.machine.view(),
         )?;
-        mark(identity.store_id)?;
+        mark(&identity)?;
         if let Succession::Recovery { choice, .. } = self.succession {
             let beginning = Beginning {
                 cluster_id,

@@ -38,6 +38,8 @@ fn status(role: Role, leader: Option<u64>, silent_ms: [Option<u64>; 3]) -> NodeS
         yields_to_other_cluster: false,
         other_clusters: Vec::new(),
         clusters: Vec::new(),
+        awaits_choice: false,
+        given_up_files: Vec::new(),
         epoch: None,
         warnings: Vec::new(),
         machine: ClusterVersion::BASE,

@@ -12,15 +12,15 @@ const FIRST: [u64; 3] = [1, 2, 3];
 const SECOND: [u64; 3] = [4, 5, 6];
 const ALL: [u64; 6] = [1, 2, 3, 4, 5, 6];
 
-async fn cluster_id(node: &Node) -> String {
+pub(super) async fn cluster_id(node: &Node) -> String {
     let status = retry("a status", async || status(&node.client()).await).await;
     status["cluster_id"].as_str().unwrap().to_owned()
 }
 
-/// Chooses the cluster of a node, through that node.
-pub(super) async fn keep_own(node: &Node) {
+/// Chooses the cluster of a node, through that node. Returns the answer.
+pub(super) async fn keep_own(node: &Node) -> String {
     let own = cluster_id(node).await;
-    prints(node, &["cluster", "choose", "--keep", &own, "--yes"], "done:").await;
+    prints(node, &["cluster", "choose", "--keep", &own, "--yes"], "done:").await
 }
 
 /// Writes a key, and returns its revision.
@@ -106,7 +106,7 @@ impl Site {
         (site, issued)
     }
 
-    fn given_up(&self, id: u64) -> Option<std::path::PathBuf> {
+    pub(super) fn given_up(&self, id: u64) -> Option<std::path::PathBuf> {
         let entries = std::fs::read_dir(self.node(id).data_dir()).unwrap();
         let mut paths = entries.map(|entry| entry.unwrap().path());
         paths.find(|path| {
@@ -268,12 +268,13 @@ async fn an_abandoned_recovery_stops_for_the_cluster_in_use() {
     await_voters(site.node(1), 3).await;
     put(site.node(1), "first").await;
     has(site.node(2), "first").await;
+    // Node 3 later joins the recovery of node 2, so it must have no longer log. The next writes need node 2.
+    site.0.node(3).kill();
     // Compacted changes are removed only by a later entry.
     for ttl in ["15s", "17s", "26s"] {
         revision_of_put(site.node(1), &[ttl, "v", "--ttl", ttl]).await;
     }
     site.0.node(2).kill();
-    site.0.node(3).kill();
     prints(site.node(1), &["cluster", "recover", "--yes"], "done:").await;
     // The inherited keys expire, and the history forgets that. Node 5 never sees it.
     let db = concord_kv::Concord::connect([format!("http://{}", site.node(1).http)]).unwrap();

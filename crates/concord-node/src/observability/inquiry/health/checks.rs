@@ -11,7 +11,7 @@ use concord_raft::MemberStatus;
 use concord_raft::inquiry::InquiryError;
 
 use super::HealthLevel::{self, Warning};
-use super::{Clocks, HealthFinding, OtherCluster, Recovery, Trials, Vitals};
+use super::{Choice, Clocks, HealthFinding, OtherCluster, Recovery, Trials, Vitals};
 use crate::lifecycle::local::comparisons::Comparison;
 use crate::observability::inquiry::UNKNOWN_QUESTION;
 use crate::observability::metrics::Queues;
@@ -26,6 +26,8 @@ pub(super) struct Cluster {
     pub(super) recoveries: Vec<(MemberStatus, Recovery)>,
     /// The members that have answered this question, each with the clusters that it has found.
     pub(super) other_clusters: Vec<(NodeId, Vec<OtherCluster>)>,
+    /// The members that have answered this question, each with its part in a choice between clusters.
+    pub(super) choices: Vec<(MemberStatus, Choice)>,
     /// The cluster of the node that asks, with its date, members and revision.
     pub(super) description: String,
     /// The other clusters that this node has found itself.

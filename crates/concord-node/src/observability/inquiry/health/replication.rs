@@ -53,6 +53,13 @@ impl Cluster {
                     advice,
                 );
             }
+            _ if self.awaits_choice() => check.add(
+                Unavailable,
+                format!(
+                    "{count}, but node {own} serves no client until a choice between clusters has finished"
+                ),
+                "follow the check clusters",
+            ),
             _ if self.is_held => check.add(
                 Unavailable,
                 format!("{count}, but node {own} serves no client because of another cluster"),

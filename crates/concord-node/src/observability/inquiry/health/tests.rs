@@ -46,6 +46,7 @@ fn healthy() -> Cluster {
         recoveries: (1..=4).map(|id| (member(id).0, Recovery::default())).collect(),
         other_clusters: (1..=4).map(|id| (NodeId::new(id), Vec::new())).collect(),
         description: String::new(),
+        choices: Vec::new(),
         found_clusters: Vec::new(),
         is_held: false,
         quorum_lost: false,
@@ -328,6 +329,26 @@ fn a_second_cluster_is_named_once_and_ends_the_service_of_the_one_that_yields() 
             Vec::from_iter(stopped.into_iter().chain([("clusters", level, 0)]))
         );
     }
+}
+
+#[test]
+fn an_unfinished_choice_and_the_files_of_a_finished_one_are_named() {
+    let with_choice = |at: usize, is_unfinished: bool| {
+        problems(|cluster| {
+            let given_up = Vec::from_iter((!is_unfinished).then(|| "given-up-1".to_owned()));
+            let choice = Choice {
+                is_unfinished,
+                given_up,
+            };
+            cluster.choices = vec![(cluster.members[at].0.clone(), choice)];
+        })
+    };
+    assert_eq!(
+        with_choice(1, true),
+        [("quorum", Unavailable, 0), ("clusters", Unavailable, 0)]
+    );
+    assert_eq!(with_choice(0, true), [("clusters", Degraded, 0)]);
+    assert_eq!(with_choice(0, false), [("clusters", Warning, 1)]);
 }
 
 #[test]

@@ -43,7 +43,8 @@ impl Cluster {
             .flat_map(|(_, others)| others)
             .map(|other| (other.cluster_id.as_str(), other))
             .collect();
-        let (level, own_state) = match self.is_held {
+        self.choices(check);
+        let (level, own_state) = match self.is_held || self.awaits_choice() {
             true => (Unavailable, "serves no client"),
             false if self.lacks_quorum() => (Degraded, "has no quorum"),
             false => (Degraded, "serves"),

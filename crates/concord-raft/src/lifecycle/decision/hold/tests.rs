@@ -3,59 +3,18 @@
 use concord_core::ids::Revision;
 
 use super::super::comparison::{Comparison, Work};
+use super::super::tests::nodes::{begun, checked, held, recorded, with};
 use super::super::tests::{inputs, member, seat, under_one_name};
-use super::super::{Decision, NextStart, Restart, decide};
-use super::*;
-use crate::consensus::message::inventory::{Beginning, Inventory};
-use crate::consensus::message::profile::{Details, Profile};
+use super::super::{Decision, NextStart, Restart};
+use crate::consensus::message::profile::Profile;
 use crate::lifecycle::assertions::check_decision;
 use crate::phase::next_start::Choice;
-
-fn with(mut node: Profile, change: impl FnOnce(&mut Details)) -> Profile {
-    change(node.details.as_mut().unwrap());
-    node
-}
-
-fn inventory(details: &mut Details) -> &mut Inventory {
-    details.inventory.as_mut().unwrap()
-}
-
-fn held(node: Profile, other: u128) -> Profile {
-    with(node, |details| {
-        details.is_held = true;
-        details.findings.as_mut().unwrap().yields_to = Some(other);
-    })
-}
-
-fn recorded(node: Profile, other: u128) -> Profile {
-    let revision = Revision::new(1);
-    with(node, |details| {
-        details.is_held = true;
-        inventory(details).hold = Some(RecordedHold { other, revision });
-    })
-}
 
 fn leaderless(node: Profile) -> Profile {
     Profile {
         has_leader: false,
         ..node
     }
-}
-
-fn begun(node: Profile, revision: u64, choice: Option<Choice>) -> Profile {
-    let beginning = Beginning {
-        cluster_id: node.description.cluster_id.unwrap(),
-        revision: Revision::new(revision),
-        choice,
-    };
-    with(node, |details| inventory(details).beginning = Some(beginning))
-}
-
-fn checked(mut inputs: Inputs) -> Decision {
-    inputs.is_held = inputs.own.is_held();
-    let decision = decide(&inputs);
-    assert_eq!(check_decision(&inputs, &decision), Ok(()), "{decision:?}");
-    decision
 }
 
 /// Returns `None` if the node serves, and otherwise whether it records its hold.
@@ -164,6 +123,24 @@ fn equal_seeds_or_an_equal_name_prove_one_deployment() {
 }
 
 #[test]
+fn addresses_prove_one_deployment_only_as_an_equal_list() {
+    let node = |id: u64, seeds: &[&str]| {
+        with(member(id, id.into(), id + 1), |details| {
+            details.seeds = seeds.iter().map(ToString::to_string).collect();
+        })
+    };
+    // The seeds of this node lack its own address.
+    let own = node(1, &["10.0.0.1:1", "10.0.0.3:1", "app:1"]);
+    for (seeds, stops) in [
+        (&["10.0.0.3:1", "10.0.0.7:1"][..], false),
+        (&["10.0.0.7:1", "app:1"], true),
+        (&["app:1", "10.0.0.3:1", "10.0.0.1:1"], true),
+    ] {
+        assert_eq!(lasts(&own, &node(2, seeds)).is_some(), stops, "{seeds:?}");
+    }
+}
+
+#[test]
 fn an_empty_cluster_gives_up_its_directories_only_for_one_that_serves() {
     let empty = Profile {
         has_writes: false,
@@ -206,7 +183,7 @@ fn a_given_up_cluster_joins_the_chosen_one_and_never_stops_it() {
 fn a_choice_needs_a_known_cluster_its_majority_and_unchanged_facts() {
     let work = |own: &Profile, other: &Profile, keep| {
         let inputs = under_one_name(own, other);
-        Comparison::of(&inputs).work(&inputs, keep)
+        Comparison::of(&inputs).work(&inputs, keep, None)
     };
     let refusal = |own: &Profile, other: &Profile, keep| work(own, other, keep).unwrap_err();
     let (own, other) = (member(1, 1, 5), member(2, 2, 9));
