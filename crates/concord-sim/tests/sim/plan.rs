@@ -206,6 +206,9 @@ pub(crate) enum Outage {
     TwoRecoveries,
     AbandonedRecovery,
     Choice,
+    UnfinishedChoice,
+    RepeatedChoice,
+    ChoiceOfMinority,
     /// The instances have no lasting disks: see `world/epochs.rs`.
     Diskless(Diskless),
 }
@@ -224,7 +227,7 @@ pub(crate) enum Diskless {
 }
 
 impl Outage {
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::RecoveryInPartition,
         Self::CachedAnswers,
         Self::KillingDeploy,
@@ -244,6 +247,9 @@ impl Outage {
         Self::Diskless(Diskless::RacyBucket),
         Self::AbandonedRecovery,
         Self::Choice,
+        Self::UnfinishedChoice,
+        Self::RepeatedChoice,
+        Self::ChoiceOfMinority,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -264,6 +270,9 @@ impl Outage {
             Self::TwoRecoveries => "outage: two recoveries",
             Self::AbandonedRecovery => "outage: an abandoned recovery",
             Self::Choice => "outage: a choice between two clusters",
+            Self::UnfinishedChoice => "outage: the survivor of a choice stays away",
+            Self::RepeatedChoice => "outage: a choice is repeated without its survivor",
+            Self::ChoiceOfMinority => "outage: a choice without most voters",
             Self::Diskless(Diskless::OffAndOn) => "without disks: the setting off and on",
             Self::Diskless(Diskless::WrongKey) => "without disks: a wrong key",
             Self::Diskless(Diskless::RacyBucket) => "without disks: a race in the bucket",

@@ -595,6 +595,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "Concord 0.6",
     ),
     mutant(
+        "timer-ends-a-choice",
+        "the chosen cluster accepts writes again, although its successor exists",
+        "Concord 0.7",
+    ),
+    mutant(
+        "chosen-cluster-gives-up-a-longer-log",
+        "a voter of the chosen cluster gives up writes that the successor lacks",
+        "Concord 0.7",
+    ),
+    mutant(
         "archive-replaces-a-newer-log",
         "the archive replaces the writes that were made without the cluster record",
         "Concord 0.5",

@@ -6,6 +6,7 @@
 
 mod choice;
 mod histories;
+mod unfinished_choice;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,6 +76,9 @@ impl World {
             Outage::TwoRecoveries => site.recover_twice(),
             Outage::AbandonedRecovery => site.abandon_a_recovery(),
             Outage::Choice => site.choose_under_faults(),
+            Outage::UnfinishedChoice => site.keep_the_survivor_away(),
+            Outage::RepeatedChoice => site.repeat_without_the_survivor(),
+            Outage::ChoiceOfMinority => site.choose_a_minority(),
             Outage::Diskless(_) => unreachable!("it has its own instances"),
         };
         outcome.inspect(|()| site.world.trace.mark(outage.name()))

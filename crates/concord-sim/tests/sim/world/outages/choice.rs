@@ -7,13 +7,14 @@ use parking_lot::Mutex;
 
 use super::{BOUND, SECOND, Site, YIELD_WITHIN};
 
-const FIRST: [usize; 3] = [0, 1, 2];
-const SECOND_CLUSTER: [usize; 3] = [3, 4, 5];
+pub(super) const FIRST: [usize; 3] = [0, 1, 2];
+pub(super) const SECOND_CLUSTER: [usize; 3] = [3, 4, 5];
 /// The number of commands that meet a fault.
 const FAULTY_ATTEMPTS: usize = 2;
 
 impl Site<'_> {
-    pub(super) fn choose_under_faults(&mut self) -> Result<(), String> {
+    /// Returns the cluster of [`FIRST`], which serves, and that of [`SECOND_CLUSTER`], which has recorded its hold.
+    pub(super) fn meet_a_second_cluster(&mut self) -> Result<[Option<u128>; 2], String> {
         self.world.run_for(8 * SECOND)?;
         let clusters = [self.cluster_of(0), self.reinstall(true)?];
         self.start_all(FIRST, true);
@@ -23,11 +24,23 @@ impl Site<'_> {
         })?;
         self.world.run_for(3 * SECOND)?;
         self.has_lasting_hold = true;
+        Ok(clusters)
+    }
+
+    pub(super) fn choose_under_faults(&mut self) -> Result<(), String> {
+        let clusters = self.meet_a_second_cluster()?;
         self.check_hold_lasts(clusters[1])?;
 
         let side = self.world.random.index(2);
         let (kept, given_up) = (clusters[side], [SECOND_CLUSTER, FIRST][side]);
-        self.choose(kept.expect("it has formed"))?;
+        self.choose(kept.expect("it has formed"), FAULTY_ATTEMPTS)?;
+        self.until("liveness: the nodes follow the choice", BOUND, |site| {
+            let is_settled = |number| site.is_ready(number) || site.has_more_than_the_successor(number);
+            (0..6).all(is_settled) && (site.clusters().len() == 1 || site.successor_to_confirm().is_some())
+        })?;
+        if let Some(successor) = self.successor_to_confirm() {
+            self.choose(successor, 0)?;
+        }
         self.settle("after the choice")?;
         let chosen = self.cluster_of(0);
         self.check_kept(chosen, "in the chosen cluster")?;
@@ -41,6 +54,7 @@ impl Site<'_> {
                 "I26: the chosen cluster has issued {earliest:?} after {latest:?}"
             ));
         }
+        self.check_have_no_vote(given_up)?;
         let keeps_files = |number: &usize| {
             let status = self.status(*number);
             status.is_some_and(|status| {
@@ -55,6 +69,30 @@ impl Site<'_> {
             true => Ok(()),
             false => Err("I28: the other cluster has not kept its files".to_owned()),
         }
+    }
+
+    pub(super) fn votes(&self, number: usize) -> bool {
+        self.status(number)
+            .is_some_and(|status| status.voters().any(|voter| voter.store_id == status.store_id))
+    }
+
+    pub(super) fn check_have_no_vote(&self, given_up: [usize; 3]) -> Result<(), String> {
+        match given_up.into_iter().find(|number| self.votes(*number)) {
+            Some(number) => Err(format!("I28: node {number} was given up, but votes")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether a node waits for an operator, because it may have writes that the successor lacks.
+    pub(super) fn has_more_than_the_successor(&self, number: usize) -> bool {
+        let unready = self.status(number).and_then(|status| status.unready);
+        unready.is_some_and(|why| why.contains("may have writes that it lacks"))
+    }
+
+    /// Returns the cluster that serves beside such a node. That has missed the choice with entries that were not committed.
+    fn successor_to_confirm(&self) -> Option<u128> {
+        let is_needed = (0..6).any(|number| self.has_more_than_the_successor(number));
+        self.cluster_of((0..6).find(|number| is_needed && self.is_ready(*number))?)
     }
 
     fn is_held(&self, number: usize) -> bool {
@@ -85,8 +123,9 @@ impl Site<'_> {
     }
 
     /// Runs the command through any node until it succeeds. The first attempts meet a kill or a partition.
-    fn choose(&mut self, keep: u128) -> Result<(), String> {
-        for attempt in 0..FAULTY_ATTEMPTS + 5 {
+    fn choose(&mut self, mut keep: u128, faulty_attempts: usize) -> Result<(), String> {
+        for attempt in 0..faulty_attempts + 5 {
+            keep = self.successor_to_confirm().unwrap_or(keep);
             let (number, outcome) = (self.world.random.index(6), Arc::new(Mutex::new(None)));
             self.until("liveness: a node starts", BOUND, |site| {
                 site.handle(number).is_some()
@@ -105,13 +144,13 @@ impl Site<'_> {
                 trace.note(format_args!("choice: {chosen:?}"));
                 *answer.lock() = Some(chosen.is_ok());
             });
-            if attempt < FAULTY_ATTEMPTS && self.disturb_choice(number)? {
+            if attempt < faulty_attempts && self.disturb_choice(number)? {
                 continue;
             }
             self.until("liveness: the command ends", 3 * BOUND, |_| {
                 outcome.lock().is_some()
             })?;
-            if attempt >= FAULTY_ATTEMPTS && *outcome.lock() == Some(true) {
+            if attempt >= faulty_attempts && *outcome.lock() == Some(true) {
                 return Ok(());
             }
             self.world.run_for(SECOND)?;
