@@ -128,6 +128,13 @@ pub trait Machine: Send + 'static {
         Contents::upto(Self::revision_of(view))
     }
 
+    /// Returns a number that changes with the writes of clients that create no revision, such as those of tokens.
+    #[doc(hidden)]
+    fn definitions_of(view: &Self::View) -> u64 {
+        let _ = view;
+        0
+    }
+
     /// Begins to count the memory that a view keeps while the machine moves on. The result must not keep the view. With
     /// `None`, a node does not bound that memory.
     #[doc(hidden)]

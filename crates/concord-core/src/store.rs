@@ -472,6 +472,10 @@ impl Machine for Store {
         view.contents()
     }
 
+    fn definitions_of(view: &ReadView) -> u64 {
+        view.definitions()
+    }
+
     fn count_old_view(view: &ReadView) -> Option<crate::machine::CountOldView<ReadView>> {
         Some(crate::view::OldViewCounter::of(view).boxed())
     }

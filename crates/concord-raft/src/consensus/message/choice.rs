@@ -25,6 +25,8 @@ pub(crate) struct ChoiceFacts {
     pub(crate) seen: Vec<u128>,
     /// The addresses of the members without a vote. Empty in the answer to a member.
     pub(crate) learners: Vec<String>,
+    /// `Machine::definitions_of` its state.
+    pub(crate) definitions: u64,
 }
 
 /// The attempt that has made a cluster. Its first node records it, and the others copy it.
@@ -33,6 +35,8 @@ pub(crate) struct FinishedChoice {
     pub(crate) cluster_id: u128,
     /// The cluster has the log of the chosen one up to here.
     pub(crate) last: LogPosition,
+    /// `Machine::definitions_of` the state with which it has begun.
+    pub(crate) definitions: u64,
     pub(crate) attempt: ChoiceAttempt,
 }
 
@@ -70,6 +74,7 @@ impl Body for ChoiceFacts {
         out.option(self.finished.as_ref(), |out, finished| {
             out.u128(finished.cluster_id);
             finished.last.write(out);
+            out.u64(finished.definitions);
             finished.attempt.write(out);
         });
         out.bool(self.may_join);
@@ -78,6 +83,7 @@ impl Body for ChoiceFacts {
         out.list(&self.learners, LEARNERS_STATED_MAX, |out, address| {
             out.text(address)
         });
+        out.u64(self.definitions);
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -87,6 +93,7 @@ impl Body for ChoiceFacts {
                 Ok(FinishedChoice {
                     cluster_id: reader.u128()?,
                     last: LogPosition::read(reader)?,
+                    definitions: reader.u64()?,
                     attempt: ChoiceAttempt::read(reader)?,
                 })
             })?,
@@ -94,6 +101,7 @@ impl Body for ChoiceFacts {
             was_given_up: reader.bool()?,
             seen: reader.list(CALLERS_MAX, Reader::u128)?,
             learners: read_addresses(reader, LEARNERS_STATED_MAX)?,
+            definitions: reader.u64()?,
         })
     }
 }
@@ -118,12 +126,14 @@ mod tests {
             finished: Some(FinishedChoice {
                 cluster_id: 4,
                 last: LogPosition { term: 5, index: 6 },
+                definitions: 8,
                 attempt: attempt.clone(),
             }),
             may_join: true,
             was_given_up: false,
             seen: vec![7],
             learners: vec!["a:1".to_owned()],
+            definitions: 9,
         };
         let number = |value: u64| value.to_le_bytes().to_vec();
         let id = |value: u128| value.to_le_bytes().to_vec();
@@ -132,8 +142,8 @@ mod tests {
         let of_attempt = || [id(1), vec![1], one(id(2)), one(id(3)), address()].concat();
         let committed = [
             [vec![1], of_attempt()].concat(),
-            [vec![1], id(4), number(5), number(6), of_attempt()].concat(),
-            [vec![1, 0], one(id(7)), address()].concat(),
+            [vec![1], id(4), number(5), number(6), number(8), of_attempt()].concat(),
+            [vec![1, 0], one(id(7)), address(), number(9)].concat(),
         ];
         let bytes = encode_answer(&Ok(facts.clone()));
         assert!(bytes.ends_with(&committed.concat()), "{bytes:x}");

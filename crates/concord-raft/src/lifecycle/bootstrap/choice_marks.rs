@@ -56,7 +56,8 @@ pub(super) fn parse_attempt(text: &str) -> ChoiceAttempt {
 fn finished_text(finished: &FinishedChoice) -> String {
     let (cluster_id, LogPosition { term, index }) = (finished.cluster_id, finished.last);
     format!(
-        "{cluster_id:032x} {term} {index}\n{}",
+        "{cluster_id:032x} {term} {index} {}\n{}",
+        finished.definitions,
         attempt_text(&finished.attempt)
     )
 }
@@ -70,6 +71,7 @@ pub(super) fn parse_finished(text: &str) -> Option<FinishedChoice> {
             term: words.next()?.parse().ok()?,
             index: words.next()?.parse().ok()?,
         },
+        definitions: words.next()?.parse().ok()?,
         attempt: parse_attempt(attempt),
     })
 }
@@ -156,7 +158,7 @@ impl<M: Machine> Formation<M> {
     }
 
     /// Returns the part of a profile about choices. A member knows the other members already.
-    pub(super) fn choice_facts(&self, is_for_member: bool) -> ChoiceFacts {
+    pub(super) fn choice_facts(&self, view: &M::View, is_for_member: bool) -> ChoiceFacts {
         let membership = self.engine.membership();
         let learners = membership.nodes().filter(|(id, peer)| {
             !is_for_member
@@ -166,6 +168,7 @@ impl<M: Machine> Formation<M> {
         let learners = learners.take(LEARNERS_STATED_MAX);
         let finished = self.marks.lock().choice_finished.clone();
         ChoiceFacts {
+            definitions: M::definitions_of(view),
             begun: self.begun_choice(),
             finished,
             may_join: self.directory().is_none_or(|directory| directory.may_return()),
@@ -194,10 +197,11 @@ mod tests {
         assert_eq!(attempt_text(&attempt), begun);
         assert_eq!(parse_attempt(""), ChoiceAttempt::default());
 
-        let text = format!("{:032x} 3 41\n{begun}", 255);
+        let text = format!("{:032x} 3 41 7\n{begun}", 255);
         let finished = FinishedChoice {
             cluster_id: 255,
             last: LogPosition { term: 3, index: 41 },
+            definitions: 7,
             attempt,
         };
         assert_eq!(finished_text(&finished), text);

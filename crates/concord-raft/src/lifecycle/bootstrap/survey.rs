@@ -468,7 +468,7 @@ impl<M: Machine> Formation<M> {
                 record: self.epochs.stated_record(),
             }),
             inventory: Some(self.inventory(&latest.view)),
-            choice: Some(self.choice_facts(is_for_member)),
+            choice: Some(self.choice_facts(&latest.view, is_for_member)),
         }
     }
 

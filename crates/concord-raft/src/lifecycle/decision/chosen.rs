@@ -45,8 +45,17 @@ impl Inputs {
             .find_map(|(_, node)| node.finished_choice())
     }
 
+    /// Returns whether the cluster that a choice has made has changed keys, tokens or other definitions since.
     fn has_own_writes(&self, cluster_id: u128) -> bool {
-        has_own_writes(self.nodes_of(cluster_id).map(|(_, node)| node))
+        let nodes = self.nodes_of(cluster_id).map(|(_, node)| node);
+        let began_with = self
+            .finished_choice(cluster_id)
+            .map(|finished| finished.definitions);
+        let has_changed = |node: &Profile| {
+            let now = node.choice_facts().map(|facts| facts.definitions);
+            node.has_writes && now.zip(began_with).is_some_and(|(now, before)| now != before)
+        };
+        nodes.clone().any(has_changed) || has_own_writes(nodes)
     }
 
     /// Returns `None` if no choice has put `successor` in the place of the cluster `ended`.

@@ -223,6 +223,7 @@ impl<M: Machine> Survivor<M> {
     ) -> Result<Forced, OfflineError> {
         let (former, last) = (self.facts.identity.cluster_id, self.applied.into());
         let (choice, attempt) = choice.unzip();
+        let definitions = M::definitions_of(&self.machine.view());
         let successor = Successor {
             succession: Succession::Recovery {
                 former,
@@ -242,6 +243,7 @@ impl<M: Machine> Survivor<M> {
                 let finished = FinishedChoice {
                     cluster_id,
                     last,
+                    definitions,
                     attempt,
                 };
                 choice_marks::write_finished(disk, &self.root, store_id, &finished)?;

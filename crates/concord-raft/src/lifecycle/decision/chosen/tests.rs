@@ -61,6 +61,7 @@ fn successor(id: u64, attempt: ChoiceAttempt, last: u64, revision: u64) -> Profi
     let finished = FinishedChoice {
         cluster_id,
         last: upto(last),
+        definitions: 0,
         attempt,
     };
     let node = begun(member(id, cluster_id, revision), 900, Some(choice));
@@ -167,6 +168,15 @@ fn only_a_plan_or_the_new_id_chooses_between_a_successor_and_a_longer_log() {
     );
     let given_up = Comparison::of(&both).choice(id_of(&chosen)).given_up;
     assert_eq!(given_up, [kept(), STRAY], "the silent cluster stays given up");
+}
+
+#[test]
+fn an_earlier_attempt_that_has_only_changed_a_token_keeps_its_files() {
+    let later = [successor(2, attempt(2, &[1]), 9, 900)];
+    let unchanged = successor(1, attempt(1, &[]), 9, 900);
+    assert!(next_start(inputs(&unchanged, &later)).is_some());
+    let changed = with_facts(unchanged, |facts| facts.definitions = 1);
+    assert!(next_start(inputs(&changed, &later)).is_none());
 }
 
 #[test]
