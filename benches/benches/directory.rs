@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use concord_benches::fixture::VALUE_BYTES;
 use concord_benches::random::key_of;
-use concord_handle::interface::directory::Intent;
+use concord_handle::interface::directory::Opener;
 use concord_server::{Concord, Config};
 use criterion::{Criterion, criterion_group, criterion_main};
 
@@ -21,8 +21,8 @@ async fn load(dir: &Path) {
     db.shutdown().await.expect("the node stops");
 }
 
-async fn get_once(dir: &Path, intent: Intent) {
-    let opened = Concord::open_for(Config::at(dir).into(), intent).await;
+async fn get_once(dir: &Path, opener: Opener) {
+    let opened = Concord::open_as(Config::at(dir).into(), opener).await;
     let db = opened.expect("the directory has a store").db;
     assert!(
         db.get(key_of(KEYS - 1))
@@ -53,11 +53,11 @@ fn get(c: &mut Criterion) {
     group.sample_size(10);
     let before = changed_at(dir);
     group.bench_function("reader", |b| {
-        b.iter(|| runtime.block_on(get_once(dir, Intent::Read { accepts_old: false })));
+        b.iter(|| runtime.block_on(get_once(dir, Opener::Read { accepts_old: false })));
     });
     assert_eq!(changed_at(dir), before, "a reader changes no file");
     group.bench_function("owner", |b| {
-        b.iter(|| runtime.block_on(get_once(dir, Intent::Write)))
+        b.iter(|| runtime.block_on(get_once(dir, Opener::Command)))
     });
     group.finish();
 }

@@ -56,7 +56,7 @@ pub(crate) use self::cluster::{Bound, ClusterCommand, SettingsArgs, SettingsComm
 pub(crate) use self::context::ContextCommand;
 pub(crate) use self::diff::DiffArgs;
 pub use self::directory::ServeArgs;
-pub(crate) use self::directory::{ConsoleArgs, DIR};
+pub(crate) use self::directory::{AcceptMoveArgs, ConsoleArgs, DIR};
 pub(crate) use self::fitted::fitted;
 pub(crate) use self::given::{check_values, has_variable, without_empty_variables};
 pub(crate) use self::hold::{
@@ -146,6 +146,8 @@ pub(crate) enum Command {
     /// Serve HTTP on the Unix socket DIR/http.sock, in the background, until no client is left. Exits with 0 as soon as a
     /// process serves it.
     Serve(ServeArgs),
+    /// Record that a data directory was moved and is no copy, so that it continues its backups, archive and audit log.
+    AcceptMove(AcceptMoveArgs),
     /// Measure the speed of the cluster from here: many callers read and write, and each answer is checked.
     /// Deletes its keys afterwards.
     Bench(BenchArgs),

@@ -3,22 +3,23 @@
 //! The command is a guest of that directory. What it would ask the routes of a server, it asks the same routes in its
 //! own process, which use the guest. Only the console opens a port.
 
-mod intent;
+mod opener;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use concord_auth::{Permission, Permissions};
 use concord_http::{Gateway, GuestRoutes};
 use concord_input::value::Origin;
 use concord_kv::config::AuditConfig;
-use concord_kv::interface::directory::{Intent, ProgramState, survey};
+use concord_kv::interface::directory::{Opener, ProgramState, Survey, accept_move, survey};
 use concord_kv::{Concord, Config, Secret};
 use concord_remote::http::Client;
 use futures::FutureExt as _;
 
-pub(crate) use self::intent::Purpose;
-use crate::args::{ClientArgs, ConsoleArgs, Output};
+pub(crate) use self::opener::opener_of;
+use crate::args::{AcceptMoveArgs, ClientArgs, Command, ConsoleArgs, Output};
 use crate::error::CliError;
 use crate::os::Signals;
 use crate::output::{self, Out};
@@ -38,53 +39,74 @@ pub(crate) struct Directory {
     pub(crate) is_reader: bool,
     /// Whether other members of its cluster may have newer data.
     pub(crate) is_member: bool,
+    /// Why this command cannot load `concord.toml`, although no owner has loaded it either.
+    pub(crate) settings_error: Option<String>,
+    found: Survey,
 }
 
 impl Directory {
     async fn open(
         path: &Path,
-        purpose: Purpose,
+        opener: Opener,
         timeout: Duration,
         token_file: Option<&Path>,
     ) -> Result<Self, CliError> {
         let token = input::token(token_file)?;
         let timeout = timeout.min(concord_kv::limits::REQUEST_TIMEOUT_MAX);
         // A command blocks on its input and output. If it is the owner, its guests must not wait for that.
-        let config = with_secrets(Config::at(path).request_timeout(timeout).own_thread());
+        let mut config = Config::at(path).request_timeout(timeout).own_thread();
+        let settings_error = match node::settings_file(path) {
+            Ok(file) => {
+                config.settings_file = file.map(Arc::new);
+                None
+            }
+            Err(error) => (!survey(&config).knows_settings_file()).then(|| error.to_string()),
+        };
+        if let Some(error) = settings_error.as_ref().filter(|_| opener == Opener::Command) {
+            output::note(&format!("the present concord.toml does not apply: {error}"));
+        }
+        let config = with_secrets(config);
         let found = survey(&config);
-        let opened = Concord::open_for(config, purpose.intent).await?;
+        let opened = Concord::open_as(config, opener).await?;
         opened.notes.iter().for_each(|note| output::note(note));
         if opened.program == ProgramState::OutOfSight {
             output::note(&format!("{OUT_OF_SIGHT}. The data may be old"));
-        }
-        if opened.program != ProgramState::Running {
-            if let Some(gap) = found.archive_gap().filter(|_| purpose.reads_past) {
-                output::note(&format!(
-                    "no program runs, and this command cannot read its archive: {gap}"
-                ));
-            }
-            if purpose.uses_backups && !found.knows_program() {
-                output::note(
-                    "no program runs, and none has recorded its settings: this command uses the folder `backups` of the \
-                     directory, and encrypts only if that is encrypted already",
-                );
-            }
         }
         Ok(Self {
             db: token.map_or_else(|| opened.db.clone(), |token| opened.db.as_principal(&token)),
             program: opened.program,
             is_reader: opened.is_reader,
             is_member: found.member_by().is_some(),
+            settings_error,
+            found,
         })
+    }
+
+    /// Says which files of the program a command lacks.
+    pub(crate) fn note_gaps(&self, command: &Command) {
+        if self.program == ProgramState::Running {
+            return;
+        }
+        if let Some(gap) = self.found.archive_gap().filter(|_| opener::reads_past(command)) {
+            output::note(&format!(
+                "no program runs, and this command cannot read its archive: {gap}"
+            ));
+        }
+        if opener::uses_backups(command) && !self.found.knows_settings() {
+            output::note(
+                "no program runs, and none has recorded its settings: this command uses the folder `backups` of the \
+                 directory, and encrypts only if that is encrypted already",
+            );
+        }
     }
 
     /// Opens the directory of a client command, and returns it with a client of its routes.
     pub(crate) async fn with_client(
         path: &Path,
-        purpose: Purpose,
+        opener: Opener,
         args: &ClientArgs,
     ) -> Result<(Self, Client), CliError> {
-        let directory = Self::open(path, purpose, args.timeout, args.token_file.as_deref()).await?;
+        let directory = Self::open(path, opener, args.timeout, args.token_file.as_deref()).await?;
         let routes =
             GuestRoutes::new(directory.db.clone()).map_err(|error| CliError::io("cannot start", error))?;
         let client = Client::in_process(args.timeout.saturating_add(ROUTES_GRACE), move |request| {
@@ -106,6 +128,7 @@ impl Directory {
                 Some("no program runs: it has crashed, or has ended without `shutdown()`")
             }
             ProgramState::OutOfSight => Some(OUT_OF_SIGHT),
+            ProgramState::OnDemand => Some("no server runs: the next client starts one"),
             ProgramState::Stopped => Some("no program runs: it has stopped in order"),
             ProgramState::Unknown | _ => {
                 Some("no program runs, and the directory does not show how it has ended")
@@ -159,8 +182,7 @@ pub(crate) async fn check_auditor(path: &Path, args: &ClientArgs) -> Result<(), 
     if input::token(args.token_file.as_deref())?.is_none() {
         return Ok(());
     }
-    let purpose = Purpose::of_intent(Intent::Inspect);
-    let directory = Directory::open(path, purpose, args.timeout, args.token_file.as_deref()).await?;
+    let directory = Directory::open(path, Opener::Inspect, args.timeout, args.token_file.as_deref()).await?;
     let who = directory.db.whoami().await;
     directory.close().await?;
     match who?.everywhere.covers(Permissions::of(&[Permission::Admin])) {
@@ -172,6 +194,18 @@ pub(crate) async fn check_auditor(path: &Path, args: &ClientArgs) -> Result<(), 
     }
 }
 
+/// `concord accept-move`
+pub(crate) fn accept(args: &AcceptMoveArgs) -> Result<(), CliError> {
+    let (mut out, path) = (Out::new(Output::Table), args.directory.display());
+    match accept_move(&args.directory)? {
+        Some(former) => out.line(format!(
+            "{path} continues the backups, the archive and the audit log of {former}"
+        ))?,
+        None => out.line(format!("{path} has not moved"))?,
+    }
+    out.flush()
+}
+
 /// `concord console`
 pub(crate) async fn console(args: &ConsoleArgs) -> Result<(), CliError> {
     let path = args.dir.as_deref();
@@ -180,8 +214,7 @@ pub(crate) async fn console(args: &ConsoleArgs) -> Result<(), CliError> {
     })?;
     let mut signals = Signals::new()?;
     let secret = format!("{:032x}", u128::from_be_bytes(*concord_kv::interface::random()?));
-    let purpose = Purpose::of_intent(Intent::Browse);
-    let directory = Directory::open(path, purpose, args.timeout, args.token_file.as_deref()).await?;
+    let directory = Directory::open(path, Opener::Browse, args.timeout, args.token_file.as_deref()).await?;
     let gateway = match Gateway::start(directory.db.clone(), &secret, args.port).await {
         Ok(gateway) => gateway,
         Err(error) => {

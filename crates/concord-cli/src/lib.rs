@@ -32,4 +32,4 @@ pub use self::node::NodeCommands;
 pub use self::output::Out;
 pub use self::run::main;
 #[doc(hidden)]
-pub use self::{args::ServeArgs, node::provide_serve};
+pub use self::{args::ServeArgs, node::provide_serve, node::provide_settings_file};

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use concord_kv::config::S3Config;
+use concord_kv::interface::directory::SettingsFile;
 
 use crate::args::{ConfigCommand, ServeArgs, StartArgs};
 use crate::error::CliError;
@@ -43,6 +44,19 @@ pub fn provide_serve(serve: Serve) {
 
 pub(crate) fn serve(args: &ServeArgs) -> Result<(), CliError> {
     SERVE.get().ok_or_else(missing)?(args)
+}
+
+type ReadSettings = fn(&Path) -> Result<Option<SettingsFile>, CliError>;
+
+static READ_SETTINGS: OnceLock<ReadSettings> = OnceLock::new();
+
+/// Provides the reader of `concord.toml` in a data directory. Call it before [`main`](crate::main).
+pub fn provide_settings_file(read: ReadSettings) {
+    READ_SETTINGS.get_or_init(|| read);
+}
+
+pub(crate) fn settings_file(directory: &Path) -> Result<Option<SettingsFile>, CliError> {
+    READ_SETTINGS.get().map_or(Ok(None), |read| read(directory))
 }
 
 fn missing() -> CliError {

@@ -17,7 +17,7 @@ use crate::commands::data::{
 use crate::commands::files::{cert, context, doctor, manual, recover};
 use crate::commands::options;
 use crate::commands::recipes::{election, hold, lease, queue, registry};
-use crate::directory::{self, Purpose};
+use crate::directory;
 use crate::error::CliError;
 use crate::node::{self, NodeCommands};
 use crate::output::{self, Out};
@@ -269,6 +269,7 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         }
         Command::Doctor(args) => doctor::run(&args),
         Command::Serve(args) => node::serve(&args),
+        Command::AcceptMove(args) => directory::accept(&args),
         Command::Console(args) => block_on(directory::console(&args)),
         Command::Status(_)
         | Command::Ready(_)
@@ -320,13 +321,15 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
     {
         directory::check_auditor(path, &client).await?;
     }
-    let purpose = Purpose::of(&command);
     if let Command::Ready(args) = &command
         && client.dir.is_some()
     {
-        return status::ready_of_directory(&client, purpose, args.wait).await;
+        return status::ready_of_directory(&client, args.wait).await;
     }
-    let mut session = Session::new(&client, purpose).await?;
+    let mut session = Session::new(&client, directory::opener_of(&command)).await?;
+    if let Some(directory) = &session.directory {
+        directory.note_gaps(&command);
+    }
     let done = dispatch(&mut session, command, &client).await;
     match session.directory {
         Some(directory) => match (done, directory.close().await) {
@@ -399,6 +402,7 @@ async fn dispatch(s: &mut Session, mut command: Command, client: &ClientArgs) ->
         | Command::Doctor(_)
         | Command::Console(_)
         | Command::Serve(_)
+        | Command::AcceptMove(_)
         | Command::Context(_)
         | Command::Completions { .. }
         | Command::Man { .. } => Ok(()),
@@ -434,6 +438,7 @@ impl Command {
             | Self::Doctor(_)
             | Self::Console(_)
             | Self::Serve(_)
+            | Self::AcceptMove(_)
             | Self::Context(_)
             | Self::Completions { .. }
             | Self::Man { .. } => None,

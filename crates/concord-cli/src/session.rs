@@ -1,13 +1,14 @@
 //! What every command that asks a cluster has: its connections and its output.
 
 use concord_kv::Concord;
+use concord_kv::interface::directory::Opener;
 use concord_remote::Calls;
 use concord_remote::http::{Client, Request};
 use serde_json::Value;
 
 use crate::args::ClientArgs;
 use crate::credentials::{self, Variables};
-use crate::directory::{Directory, Purpose};
+use crate::directory::Directory;
 use crate::error::CliError;
 use crate::output::Out;
 
@@ -29,10 +30,10 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) async fn new(args: &ClientArgs, purpose: Purpose) -> Result<Self, CliError> {
+    pub(crate) async fn new(args: &ClientArgs, opener: Opener) -> Result<Self, CliError> {
         let (db, client, directory) = match &args.dir {
             Some(path) => {
-                let (directory, client) = Directory::with_client(path, purpose, args).await?;
+                let (directory, client) = Directory::with_client(path, opener, args).await?;
                 (directory.db.clone(), client, Some(directory))
             }
             None => {

@@ -42,9 +42,14 @@ pub use crate::concord::{predicate, ttl_millis};
 #[cfg(feature = "embedded")]
 #[doc(hidden)]
 pub mod directory {
-    pub use concord_node::directory::{GuestLock, ProgramState, Survey, check_other_views};
+    pub use concord_node::directory::{
+        GuestLock, HeldFile, Opener, ProgramState, SettingsFile, Survey, accept_move, check_other_views,
+        is_locked, server, settings_id,
+    };
 
-    pub use crate::concord::shared::{Intent, Opened, forget_cluster, stands_in, survey};
+    pub use crate::concord::shared::{
+        GuestUpload, Intent, Opened, check_server, forget_cluster, note_restore, stands_in, survey,
+    };
     pub use crate::os::for_interfaces::*;
 }
 

@@ -49,6 +49,10 @@ mod other {
         Err(Unsupported.into())
     }
 
+    pub(crate) fn create_for_writers(_: &Path, _: &str) -> Result<std::fs::File> {
+        Err(Unsupported.into())
+    }
+
     pub(crate) fn check_writable(_: &Path) -> Result<()> {
         Err(Unsupported.into())
     }

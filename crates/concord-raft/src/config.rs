@@ -316,6 +316,9 @@ pub struct StartRules {
     /// Whether the time before this start counts against leases, because none of their holders can be alive.
     #[doc(hidden)]
     pub counts_downtime: bool,
+    /// How far the replicated clock was ahead of the wall clock when the only member last ran.
+    #[doc(hidden)]
+    pub clock_ahead: concord_core::ids::Millis,
     /// Whether the disk of the node keeps no write. The node then accepts none, takes no snapshot, and does not advance
     /// the replicated clock by itself.
     #[doc(hidden)]

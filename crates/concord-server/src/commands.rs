@@ -21,6 +21,7 @@ pub(crate) fn main() -> ExitCode {
     // The flags of etcd have the forms of Go, which the parser of the other commands does not read.
     let Some(arguments) = of_etcd(std::env::args_os()) else {
         concord_cli::provide_serve(serve::run);
+        concord_cli::provide_settings_file(serve::settings::read);
         return concord_cli::main(COMMANDS);
     };
     let Err(error) = etcd::run(arguments) else {

@@ -195,6 +195,14 @@ config! {
     store_bytes_max: Option<u64>,
 }
 
+#[cfg(feature = "cli")]
+impl Config {
+    /// Tells the node what `concord.toml` in its directory declares.
+    pub(crate) fn set_settings_file(&mut self, file: concord_kv::interface::directory::SettingsFile) {
+        self.node.settings_file = Some(std::sync::Arc::new(file));
+    }
+}
+
 impl From<concord_kv::Config> for Config {
     fn from(node: concord_kv::Config) -> Self {
         Self::from_values(Values::new(node))

@@ -15,6 +15,7 @@ mod data;
 mod files;
 mod members;
 mod scene;
+mod settings;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -66,6 +67,7 @@ sabotages![
     files::audit,
     members::secret,
     files::encryption,
+    settings::settings,
     members::endpoints,
 ];
 

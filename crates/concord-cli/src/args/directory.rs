@@ -1,4 +1,4 @@
-//! The option `--dir`, and the arguments of `concord console` and `concord serve`.
+//! The option `--dir`, and the arguments of the commands for a data directory.
 
 use std::path::PathBuf;
 
@@ -27,6 +27,13 @@ pub(crate) struct ConsoleArgs {
     pub(crate) token_file: Option<PathBuf>,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct AcceptMoveArgs {
+    /// The data directory, at its new path.
+    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub(crate) directory: PathBuf,
+}
+
 /// The arguments of `concord serve`.
 #[derive(Debug, Args)]
 #[non_exhaustive]
@@ -40,6 +47,15 @@ pub struct ServeArgs {
     /// Serve in this process, and log to standard error.
     #[arg(long)]
     pub foreground: bool,
+    /// Serve in this process until it is stopped, for a service manager. From then on, no client starts a server.
+    #[arg(long, conflicts_with_all = ["idle", "foreground", "detached"])]
+    pub service: bool,
+    /// Stop the running server, after its overdue work. Clients keep their locks, and start a server when they need one.
+    #[arg(long, conflicts_with_all = ["idle", "foreground", "detached", "service", "restart"])]
+    pub stop: bool,
+    /// Restart the server with the installed program and the present concord.toml. Clients keep their locks.
+    #[arg(long, conflicts_with_all = ["foreground", "detached", "service"])]
+    pub restart: bool,
     /// This process is the detached server.
     #[arg(long, hide = true, conflicts_with = "foreground")]
     pub detached: bool,

@@ -79,7 +79,7 @@ impl From<Rejection> for Error {
                 let error = if quota == Quota::StoreBytes {
                     error.with_message(format!(
                         "the store has no room for this data: its limit is {limit} bytes; delete data, give the \
-                         voters more memory, or see `concord cluster limit`"
+                         voters more memory and state it in limits.memory_bytes, or see `concord cluster limit`"
                     ))
                 } else {
                     error

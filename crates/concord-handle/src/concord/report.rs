@@ -7,15 +7,17 @@ mod backups;
 mod browse;
 mod health;
 mod holders;
+mod restore;
 mod status;
 
 use bytes::Bytes;
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::options::{REQUEST_TIMEOUT_MAX, ReadConsistency, ReadPlan};
 use concord_core::wire::{Input, Wire as _};
-use concord_node::backup::KeepBackups;
+use concord_node::backup::{KeepBackups, RestoreOptions};
 use concord_node::{LocalNode, room};
 use concord_remote::Effect;
+use futures::future::FutureExt as _;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use serde_json::value::RawValue;
 
@@ -26,6 +28,7 @@ pub use self::backups::{
 pub use self::browse::{BrowseAnswer, BrowseRequest};
 pub use self::health::{ClusterHealth, ComparedCluster};
 pub use self::holders::{HOLDERS_MAX, LeaseHolder, NameBody, NamesAnswer, all_keys, name_of};
+pub use self::restore::{ProgressAnswer, RestoredAnswer};
 pub use self::status::{MemberBody, MembersAnswer, SizeBody, StatusAnswer, VotersAnswer};
 use super::call::{self, REPORT};
 use super::local::Local;
@@ -64,6 +67,15 @@ pub enum Report {
     },
     /// No JSON: the name and the revision of a new backup, then its pieces, then an empty one.
     StreamBackup(ReadConsistency),
+    /// `name` is that of a backup of the node, or of the upload of a guest.
+    Restore {
+        name: String,
+        is_upload: bool,
+        keep_policy: bool,
+        other_cluster: bool,
+        dry_run: bool,
+    },
+    RestoreProgress,
 }
 
 concord_core::wire_structs! {
@@ -74,7 +86,8 @@ concord_core::wire_enums! {
     Report {
         0 Status, 1 Members, 2 Voters, 3 Size, 4 Health, 5 Browse(request), 6 Held { is_election, page, limit },
         7 Holders(leases), 8 Backups, 9 CreateBackup(consistency), 10 VerifyBackup(name), 11 RemoveBackup(name),
-        12 CleanUpBackups { count, days, dry_run }, 13 StreamBackup(consistency)
+        12 CleanUpBackups { count, days, dry_run }, 13 StreamBackup(consistency),
+        14 Restore { name, is_upload, keep_policy, other_cluster, dry_run }, 15 RestoreProgress
     }
 }
 
@@ -138,6 +151,23 @@ impl Report {
                 &backups::clean_up(&backups, KeepBackups { count, days }, dry_run).await?,
                 None,
             ),
+            Self::Restore {
+                name,
+                is_upload,
+                keep_policy,
+                other_cluster,
+                dry_run,
+            } => {
+                let options = RestoreOptions {
+                    keep_policy,
+                    other_cluster,
+                };
+                let restored = restore::restore(node, (&name, is_upload), options, dry_run)
+                    .boxed()
+                    .await?;
+                json(&restored, Some(restored.revision()))
+            }
+            Self::RestoreProgress => json(&restore::progress(&backups).await?, None),
             Self::StreamBackup(_) => Err(Error::invalid_request("a backup is a stream, not JSON")),
         }
     }
@@ -158,9 +188,10 @@ impl Concord {
             let (effect, timeout) = match report {
                 // Their time depends on the number and the size of the backups.
                 Report::Backups | Report::VerifyBackup(_) => (Effect::Reads, REQUEST_TIMEOUT_MAX),
-                Report::CreateBackup(_) | Report::RemoveBackup(_) | Report::CleanUpBackups { .. } => {
-                    (Effect::Writes, REQUEST_TIMEOUT_MAX)
-                }
+                Report::CreateBackup(_)
+                | Report::RemoveBackup(_)
+                | Report::CleanUpBackups { .. }
+                | Report::Restore { .. } => (Effect::Writes, REQUEST_TIMEOUT_MAX),
                 Report::Status
                 | Report::Members
                 | Report::Voters
@@ -169,6 +200,7 @@ impl Concord {
                 | Report::Browse(_)
                 | Report::Held { .. }
                 | Report::Holders(_)
+                | Report::RestoreProgress
                 | Report::StreamBackup(_) => (Effect::Reads, plan.timeout),
             };
             let answer = remote.calls.call(report.encode(plan), effect, timeout).await?;

@@ -14,16 +14,19 @@ mod command;
 mod connection;
 mod directory;
 mod follow;
+mod intent;
 mod owner;
 mod search;
 mod second;
 #[cfg(test)]
 mod tests;
+mod upload;
 
 use std::sync::{Arc, OnceLock};
 
 use concord_node::authorizer::Caller;
 use concord_node::config::Config;
+use concord_node::directory::Opener;
 use concord_node::{LocalNode, OpenError};
 use concord_raft::StopReason;
 use concord_remote::Calls;
@@ -31,21 +34,15 @@ use futures::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::{SetOnce, watch};
 
-pub use self::command::{Intent, Opened, forget_cluster, stands_in, survey};
+pub use self::command::{Opened, check_server, forget_cluster, note_restore, stands_in, survey};
 use self::directory::Directory;
+pub use self::intent::Intent;
 use self::search::{Found, Search};
+pub use self::upload::GuestUpload;
+pub(super) use self::upload::path_of_upload;
 use super::{Backend, Concord};
 use crate::error::Error;
 use crate::os;
-
-/// What opens a directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
-    /// It stays the owner until it ends.
-    Program,
-    /// It creates no store, and owns a directory only until a program wants it.
-    Command(Intent),
-}
 
 /// What all handles of a guest share. Dropping it ends the connection, but not a node that the guest has started.
 #[derive(Debug)]
@@ -107,13 +104,13 @@ impl Concord {
     /// a program wants the directory. It creates no store, upgrades none, and never runs the member of a cluster.
     #[doc(hidden)]
     pub async fn open_for_command(config: Config) -> Result<Self, OpenError> {
-        Ok(Self::open_for(config, Intent::Write).await?.db)
+        Ok(Self::open_as(config, Opener::Command).await?.db)
     }
 
     /// Does the same for any command. One that only reads changes no file.
     #[doc(hidden)]
-    pub async fn open_for(config: Config, intent: Intent) -> Result<Opened, OpenError> {
-        open_as(config.shared(), Role::Command(intent)).await
+    pub async fn open_as(config: Config, opener: Opener) -> Result<Opened, OpenError> {
+        open_as(config.shared(), opener).await
     }
 
     /// Returns whether this handle is a guest: another process runs the node of its shared directory. See
@@ -147,6 +144,13 @@ impl Concord {
         (node.service().revision() >= self.revision()).then(|| node.into())
     }
 
+    /// Returns the node that this process runs at this moment, as the program or as a stand-in.
+    #[doc(hidden)]
+    pub fn running_node(&self) -> Option<LocalNode> {
+        let interim = || self.guest()?.guest.progress.interim_node.lock().clone();
+        self.node().ok().cloned().or_else(interim)
+    }
+
     pub(super) fn guest(&self) -> Option<&GuestHandle> {
         match &self.0 {
             Backend::Local(_) => None,
@@ -157,16 +161,16 @@ impl Concord {
 
 /// Opens a shared directory as its owner or as a guest.
 pub(super) fn open(config: Config) -> BoxFuture<'static, Result<Concord, OpenError>> {
-    let role = match stands_in(&config) {
-        true => Role::Command(Intent::Write),
-        false => Role::Program,
+    let opener = match config.stands_in || stands_in(&config) {
+        true => Opener::Command,
+        false => Opener::Program,
     };
-    open_as(config, role).map(|opened| Ok(opened?.db)).boxed()
+    open_as(config, opener).map(|opened| Ok(opened?.db)).boxed()
 }
 
 /// Boxed, so that it is compiled only in this crate.
 #[inline(never)]
-fn open_as(config: Config, role: Role) -> BoxFuture<'static, Result<Opened, OpenError>> {
+fn open_as(config: Config, opener: Opener) -> BoxFuture<'static, Result<Opened, OpenError>> {
     let has_own_thread = config.own_thread;
     let start = async move {
         if !os::HAS_SOCKETS {
@@ -174,24 +178,26 @@ fn open_as(config: Config, role: Role) -> BoxFuture<'static, Result<Opened, Open
             return Err(OpenError::Unsupported { what });
         }
         tokio::runtime::Handle::try_current().map_err(|_| OpenError::NoRuntime)?;
-        let directory = match role {
-            Role::Program => config
-                .validate()
-                .map_err(Into::into)
-                .and_then(|()| Directory::create(&config.data_dir))?,
-            Role::Command(_) => Directory::find(&config)?,
+        let directory = match Directory::find(&config) {
+            found if opener.is_command() && (found.is_ok() || !config.stands_in) => found?,
+            Ok(_) | Err(_) => {
+                config.validate()?;
+                Directory::create(&config.data_dir)?
+            }
         };
-        let search = Search::new(directory.clone(), config, role);
+        let search = Search::new(directory.clone(), config, opener);
         let found = search.first().await?;
-        let (program, mut notes) = (directory.program_state(&found), search.notes(&found));
-        notes.extend(
-            directory
-                .openness()
-                .filter(|_| role == Role::Command(Intent::Inspect)),
-        );
+        let (program, mut notes) = (directory.program_state(&found), Vec::new());
+        match &found {
+            Found::Reader(_, _, survey) => notes = survey.reader_notes(),
+            Found::Owner(_) => search.report_lacking().await,
+            Found::Node(_) => {}
+        }
+        let describes_node = matches!(opener, Opener::Inspect | Opener::Health);
+        notes.extend(directory.openness().filter(|_| describes_node));
         let is_reader = matches!(found, Found::Reader(..));
         let db = match found {
-            Found::Node(node) if role == Role::Program => node.into(),
+            Found::Node(node) if !opener.is_command() => node.into(),
             found @ (Found::Node(_) | Found::Owner(_) | Found::Reader(..)) => search.follow(found),
         };
         Ok(Opened {

@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::{Body, BodyDataStream, Bytes};
 use axum::http::StatusCode;
 use futures::{Stream, TryStreamExt as _};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::extract::app::App;
 use crate::extract::body::{Declared, MaybeJson, MediaType};
 use crate::extract::idempotency::AtMostOnce;
 use crate::extract::params::{NoQuery, Query};
-use crate::respond::answer::{ok, unversioned};
+use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::backup::PathBackup;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::ErrorKind;
-use concord_kv::backup::{AccessChanges, RestoreOptions, RestorePlan, RestoredBackup};
-use concord_kv::interface::report::BackupBody;
+use concord_kv::backup::RestoreOptions;
+use concord_kv::interface::report::{ProgressAnswer, Report, RestoredAnswer};
 
 /// The maximum pause of a client that sends a backup. After it, the upload fails.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -47,71 +47,16 @@ impl From<RestoreParams> for RestoreOptions {
     }
 }
 
-/// The result of a restore.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RestoredAnswer {
-    /// The revision of the restore. It is greater than all earlier ones, and everything before it is compacted.
-    /// With `dry_run`, it is the current revision.
-    revision: u64,
-    /// The restored backup.
-    backup: BackupBody,
-    /// What the restore does to the access of clients.
-    access: AccessBody,
-}
-
-/// What a restore does to the access of clients. A token without a name appears under its id.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = RestoredAccess)]
-pub(crate) struct AccessBody {
-    /// The tokens that are valid after the restore, and not before it.
-    revived_tokens: Vec<String>,
-    /// The tokens that get back a secret or a password that was replaced.
-    old_secrets: Vec<String>,
-    /// The tokens that are valid before the restore, and not after it.
-    ended_tokens: Vec<String>,
-    /// The tokens that stay valid, and get a right that they do not have before the restore.
-    gained_rights: Vec<String>,
-    /// The tokens that stay valid, and lose a right.
-    lost_rights: Vec<String>,
-    /// Whether the credentials of this request no longer have the permission `admin` afterwards.
-    caller_loses_access: bool,
-    /// Whether clients need a token before the restore, and not after it.
-    ends_authentication: bool,
-    /// The ids that belong to one tenant in the cluster, and to another one in the backup.
-    other_tenants: Vec<String>,
-}
-
-impl From<AccessChanges> for AccessBody {
-    fn from(changes: AccessChanges) -> Self {
-        Self {
-            revived_tokens: changes.tokens.revived,
-            old_secrets: changes.tokens.old_secrets,
-            ended_tokens: changes.tokens.ended,
-            gained_rights: changes.tokens.gained_rights,
-            lost_rights: changes.tokens.lost_rights,
-            caller_loses_access: changes.caller_loses_access,
-            ends_authentication: changes.ends_authentication,
-            other_tenants: changes.other_tenants,
+impl RestoreParams {
+    fn report(self, name: String, is_upload: bool) -> Report {
+        Report::Restore {
+            name,
+            is_upload,
+            keep_policy: self.keep_policy,
+            other_cluster: self.other_cluster,
+            dry_run: self.dry_run,
         }
     }
-}
-
-/// A restore in progress.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RestoreBody {
-    /// The number of received pieces of at most 1 MiB each.
-    pieces: u64,
-    /// Whether all pieces have been received.
-    is_complete: bool,
-    /// The number of keys received so far.
-    keys: u64,
-}
-
-/// The progress of a restore.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ProgressAnswer {
-    /// The restore in progress. Null if there is none.
-    restore: Option<RestoreBody>,
 }
 
 /// Restores a backup from the request body.
@@ -132,33 +77,56 @@ pub(crate) async fn receive(
     declared: Declared,
     body: Body,
 ) -> ApiResult {
+    // Both ways check the permission first, so a caller without it learns nothing else.
+    if app.concord.node().is_err() {
+        let mut upload = app.concord.begin_upload().await?;
+        let mut pieces = Pieces::of(declared, body)?;
+        while let Some(piece) = pieces.next().await? {
+            upload.take(piece).await?;
+        }
+        let report = params.report(upload.name().to_owned(), true);
+        let (data, revision) = app.concord.report(report, None).await.map_err(of_upload)?;
+        return ok(data, revision.unwrap_or_else(|| app.concord.revision()));
+    }
     let backups = app.concord.backups();
-    // This checks the permission first, so a caller without it learns nothing else.
     let mut arriving = backups.receive().await?;
-    if declared.media_type()? != MediaType::Binary {
-        return Err(ApiError::invalid_request(
-            "content type of a backup must be application/octet-stream",
-        ));
+    let mut pieces = Pieces::of(declared, body)?;
+    while let Some(piece) = pieces.next().await? {
+        arriving.take(piece).await?;
     }
-    let mut stream = body.into_data_stream();
-    let mut kept = bytes::BytesMut::new();
-    loop {
-        let piece = next_piece(&mut stream).await?;
-        kept.extend_from_slice(piece.as_deref().unwrap_or_default());
-        if piece.is_none() || kept.len() >= PIECE_BYTES {
-            arriving.take(kept.split().freeze()).await?;
+    let answer = if params.dry_run {
+        let plan = arriving.plan_restore(params.into()).await.map_err(of_upload)?;
+        RestoredAnswer::planned(plan, app.concord.revision())
+    } else {
+        RestoredAnswer::done(arriving.restore(params.into()).await.map_err(of_upload)?)
+    };
+    let revision = answer.revision();
+    ok(answer, revision)
+}
+
+/// An upload, in pieces that are worth a write. `None` after its end.
+struct Pieces(Option<BodyDataStream>);
+
+impl Pieces {
+    fn of(declared: Declared, body: Body) -> ApiResult<Self> {
+        match declared.media_type()? == MediaType::Binary {
+            true => Ok(Self(Some(body.into_data_stream()))),
+            false => Err(ApiError::invalid_request(
+                "content type of a backup must be application/octet-stream",
+            )),
         }
-        if piece.is_none() {
-            break;
+    }
+
+    async fn next(&mut self) -> ApiResult<Option<Bytes>> {
+        let mut kept = bytes::BytesMut::new();
+        while let Some(stream) = self.0.as_mut().filter(|_| kept.len() < PIECE_BYTES) {
+            match next_piece(stream).await? {
+                Some(piece) => kept.extend_from_slice(&piece),
+                None => self.0 = None,
+            }
         }
+        Ok((!kept.is_empty()).then(|| kept.freeze()))
     }
-    if params.dry_run {
-        return planned(
-            &app,
-            arriving.plan_restore(params.into()).await.map_err(of_upload)?,
-        );
-    }
-    answer(arriving.restore(params.into()).await.map_err(of_upload)?)
 }
 
 /// Damage in an upload is an error of the request.
@@ -204,13 +172,7 @@ pub(crate) async fn restore(
     _: AtMostOnce,
     MaybeJson(params): MaybeJson<RestoreParams>,
 ) -> ApiResult {
-    if params.dry_run {
-        return planned(
-            &app,
-            app.concord.backups().plan_restore(&name, params.into()).await?,
-        );
-    }
-    answer(app.concord.backups().restore(&name, params.into()).await?)
+    app.report(params.report(name, false), None).await
 }
 
 /// Returns the progress of the current restore.
@@ -220,33 +182,7 @@ pub(crate) async fn restore(
         (status = 200, description = "The progress of the restore", body = crate::respond::answer::Ok<ProgressAnswer>),
         ReadRefusals))]
 pub(crate) async fn progress(app: App, _: NoQuery) -> ApiResult {
-    let progress = app.concord.backups().restore_progress().await?;
-    let restore = progress.map(|progress| RestoreBody {
-        pieces: progress.pieces,
-        is_complete: progress.is_complete,
-        keys: progress.keys,
-    });
-    unversioned(ProgressAnswer { restore })
-}
-
-fn answer(restored: RestoredBackup) -> ApiResult {
-    let revision = restored.revision;
-    let answer = RestoredAnswer {
-        revision: revision.get(),
-        backup: restored.backup.into(),
-        access: restored.access.into(),
-    };
-    ok(answer, revision)
-}
-
-fn planned(app: &App, plan: RestorePlan) -> ApiResult {
-    let revision = app.concord.revision();
-    let answer = RestoredAnswer {
-        revision: revision.get(),
-        backup: plan.backup.into(),
-        access: plan.access.into(),
-    };
-    ok(answer, revision)
+    app.report(Report::RestoreProgress, None).await
 }
 
 #[cfg(test)]

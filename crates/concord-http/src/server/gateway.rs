@@ -30,15 +30,10 @@ use crate::routes::login::Visitor;
 use crate::server::pipeline::stamped;
 
 /// The routes that need the files or the counters of the node, and what to use instead.
-const OF_NODE: [(&str, &str); 6] = [
+const OF_NODE: [(&str, &str); 5] = [
     (
         "/api/v1/audit",
         "read the files of the audit log: `concord audit query --dir DATA_DIR/audit`",
-    ),
-    (
-        "/api/v1/backups/restore",
-        "use `concord backup restore FILE --data-dir NEW_DIR`. Then stop all processes, and put NEW_DIR in the place of \
-         this directory",
     ),
     ("/metrics", "give the program an HTTP interface"),
     ("/api/v1/watches", "give the program an HTTP interface"),
@@ -51,12 +46,6 @@ const OF_NODE: [(&str, &str); 6] = [
 
 /// Returns what to use instead of a path that only the process with the node can serve.
 pub(super) fn advice_without_node(path: &str) -> Option<&'static str> {
-    let is_restore = path.starts_with("/api/v1/backups/") && path.ends_with("/restore");
-    let path = if is_restore {
-        "/api/v1/backups/restore"
-    } else {
-        path
-    };
     let found = OF_NODE.iter().find(|(route, _)| path.starts_with(route));
     found.map(|(_, advice)| *advice)
 }

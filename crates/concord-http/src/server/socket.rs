@@ -6,8 +6,8 @@
 use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -15,6 +15,7 @@ use axum::http::{Method, Request, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use concord_audit::Origin;
 use concord_kv::config::HttpConfig;
+use concord_kv::interface::directory::server::unmark_clients;
 use concord_kv::limits::{ETCD_TOKEN_TTL, HTTP_UNREAD_TIMEOUT};
 use concord_kv::{Concord, Config, ErrorKind};
 use concord_listener::{Application, Client, Limits, Listener, Progress, lend};
@@ -34,6 +35,13 @@ use crate::server::http1_errors::ErrorBodies;
 use crate::server::intake::{Intake, check_streams};
 use crate::server::pipeline::stamped;
 use crate::templates::Routes;
+
+/// The header by which a client says that it holds the lock of `GUESTS` for as long as it lives.
+const HOLDS_LOCK: &str = "x-concord-holds-lock";
+/// The path at which a client that is about to end waits for overdue work. Only this socket has it.
+const FINISH: &str = "/finish";
+/// After this time, that path answers 202, and the client asks again.
+const FINISH_WAIT: Duration = Duration::from_secs(1);
 
 /// The listener of `concord serve`.
 #[derive(Debug)]
@@ -66,6 +74,7 @@ impl DirectorySocket {
             intake: Intake::new(routes, tables.without_body),
             stats: Arc::new(stats),
             has_accepted: AtomicBool::new(false),
+            has_invisible_client: Once::new(),
         });
         let listener = Listener::start_in(directory, name, Connections(Arc::clone(&shared)), &limits)?;
         Ok(Self { listener, shared })
@@ -93,6 +102,7 @@ struct Shared {
     intake: Intake,
     stats: Arc<HttpStats>,
     has_accepted: AtomicBool,
+    has_invisible_client: Once,
 }
 
 impl Shared {
@@ -103,6 +113,14 @@ impl Shared {
             return Err(ApiError::new(ErrorKind::ShuttingDown, message));
         }
         check_streams(&request, progress)?;
+        if request.method() == Method::POST && request.uri().path() == FINISH {
+            return Ok(self.finish().await.into_response());
+        }
+        // I36: this client may get a lease, and no lock shows the next owner that it is alive.
+        if !request.method().is_safe() && !request.headers().contains_key(HOLDS_LOCK) {
+            let unmark = || self.file.parent().into_iter().for_each(unmark_clients);
+            self.has_invisible_client.call_once(unmark);
+        }
         let mut request = self.intake.checked(request).await?;
         if request.uri().path() == concord_api::login::PATH {
             request.extensions_mut().insert(Visitor {
@@ -119,6 +137,17 @@ impl Shared {
             true => Ok(self.call(concord, request).await),
             // Boxed, so that the future of an owner's request stays small.
             false => Box::pin(self.answer_as_guest(concord, request)).await,
+        }
+    }
+
+    /// I37: a container ends this process together with its script. Another owner finishes its work itself.
+    async fn finish(&self) -> StatusCode {
+        let Some(node) = self.concord.running_node() else {
+            return StatusCode::NO_CONTENT;
+        };
+        match tokio::time::timeout(FINISH_WAIT, tokio::spawn(node.finish_overdue())).await {
+            Ok(_) => StatusCode::NO_CONTENT,
+            Err(_) => StatusCode::ACCEPTED,
         }
     }
 

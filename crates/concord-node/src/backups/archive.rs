@@ -84,6 +84,8 @@ struct Progress {
     is_final: bool,
     /// The series that this node writes has no base yet, so no restore can use it.
     lacks_base: bool,
+    /// Whether the last upkeep has written its base, has merged the parts and has removed what has expired.
+    is_tidy: bool,
     /// Why the last upkeep has failed.
     upkeep_error: Option<String>,
     /// The last gap or damage.
@@ -180,6 +182,22 @@ impl Past {
             };
             drop(tokio::time::timeout(FLUSH_TIMEOUT, reached).await);
         }
+    }
+
+    /// Archives the changes so far, and waits for a base and a merge that are due. It does not wait for a proof, nor for
+    /// a bucket that does not answer.
+    pub(crate) async fn finish_upkeep(&self, is_bucket: bool) {
+        let applied = self.0.node.published().applied;
+        let reached = self.reach(|end| end.index >= applied);
+        if !is_bucket {
+            reached.await;
+        } else if tokio::time::timeout(FLUSH_TIMEOUT, reached).await.is_err() {
+            return;
+        }
+        let is_over = |progress: &Progress| {
+            progress.is_tidy || progress.is_stuck() || progress.is_forked || progress.upkeep_error.is_some()
+        };
+        drop(self.0.progress.subscribe().wait_for(is_over).await);
     }
 
     /// Archives the last changes. The caller then cancels the requests to the place, so later errors are not logged.

@@ -12,8 +12,9 @@ use concord_raft::os::OsClock;
 use concord_raft::ports::Clock;
 
 use crate::backups::archive::{Past, Plan};
+use crate::backups::backup::Schedule;
 use crate::backups::restricted::Restricted;
-use crate::configuration::settings::standing::{Role, Standing};
+use crate::configuration::settings::standing::Standing;
 use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
 use crate::error::Error;
 use crate::memory::budget::Budget;
@@ -32,6 +33,8 @@ pub struct BackupPlace {
     /// The directory for them in the data directory, where plain files do no harm.
     private: PathBuf,
     interval: Option<std::time::Duration>,
+    /// The state of the schedule, once that runs.
+    pub(super) schedule: OnceLock<Arc<tokio::sync::Mutex<Schedule>>>,
     pub(crate) counts: BackupCounts,
     pub(crate) is_bucket: bool,
     /// Whether the backups are inside the data directory.
@@ -79,6 +82,7 @@ impl BackupPlace {
             arriving,
             private: beside,
             interval: config.interval,
+            schedule: OnceLock::new(),
             counts: BackupCounts::default(),
             is_bucket: config.s3.is_some(),
             is_inside,
@@ -92,7 +96,7 @@ impl BackupPlace {
 
     /// Keeps a reader from changing the location, and a stand-in from using another one than the program.
     pub(crate) fn restricted(self, standing: &Standing) -> Self {
-        if standing.role != Role::Reader && standing.backups_gap.is_none() {
+        if !standing.only_reads && standing.backups_gap.is_none() {
             return self;
         }
         let restricted = Restricted {

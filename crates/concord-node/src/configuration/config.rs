@@ -18,6 +18,7 @@
 //! ```
 
 mod check;
+pub(crate) mod declaration;
 mod etcd;
 mod founder;
 mod gossip;
@@ -48,7 +49,7 @@ pub(crate) use self::tls::peer_tls;
 pub use self::tls::{TlsNames, open_tls};
 pub use crate::configuration::settings::error::{ConfigError, ConfigErrorKind, Place};
 pub use crate::configuration::settings::s3::{BUILD_S3, S3Config, S3Credentials};
-pub(crate) use crate::configuration::settings::standing::{Role, Standing};
+pub(crate) use crate::configuration::settings::standing::Standing;
 pub(crate) use crate::configuration::settings::temporary::Temporary;
 pub use crate::configuration::settings::{AuthMode, BackupConfig, CompressionConfig};
 use crate::limits;
@@ -142,9 +143,15 @@ pub struct Config {
     /// Whether this process only stands in for the program of the directory: see [`Config::stand_in()`].
     #[doc(hidden)]
     pub stands_in: bool,
-    /// Whether this process is `concord serve`. It stands in, unless it is itself the last program of the directory.
+    /// Whether this process is `concord serve`. It stands in if the directory has another program.
     #[doc(hidden)]
     pub is_on_demand: bool,
+    /// Whether the settings are a declaration even if they are defaults: see [`Config::declared()`].
+    #[doc(hidden)]
+    pub is_declared: bool,
+    /// The file `concord.toml` of the directory, if this process has read it.
+    #[doc(hidden)]
+    pub settings_file: Option<Arc<declaration::SettingsFile>>,
     /// Whether the node leaves the machine version as it is: for commands, whose release may be newer than the program's.
     #[doc(hidden)]
     pub keeps_machine_version: bool,
@@ -328,6 +335,8 @@ impl Config {
             shared: false,
             stands_in: false,
             is_on_demand: false,
+            is_declared: false,
+            settings_file: None,
             keeps_machine_version: false,
             watches_max: limits::WATCHES_MAX,
             memory_bytes: None,
@@ -470,7 +479,7 @@ impl Config {
     /// The process is a guest while the program runs. Otherwise it runs the node with the settings that the program has
     /// recorded, and hands the directory over when the program starts. If it cannot keep to these settings,
     /// `Concord::open` fails and names the cause. Of this configuration, it uses the timeout, the memory, and the secrets
-    /// for the audit log and for backups. In a directory without a store, it is the program.
+    /// for the audit log and for backups. In a directory without a store, it creates one with this configuration.
     #[must_use]
     pub fn stand_in(mut self) -> Self {
         self.stands_in = true;

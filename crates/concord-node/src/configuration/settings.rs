@@ -1,6 +1,7 @@
 //! The settings that the parts of a node read, and the error of an invalid one. `config` puts them together.
 
 pub(crate) mod error;
+pub(crate) mod opener;
 pub(crate) mod s3;
 pub(crate) mod standing;
 pub(crate) mod temporary;

@@ -45,7 +45,7 @@ use self::no_transport::NoTransport;
 use crate::backups::archive::Plan;
 use crate::backups::location::BackupPlace;
 use crate::configuration::certificates::Certificates;
-use crate::configuration::config::{Config, ConfigError, PeerConfig, Role};
+use crate::configuration::config::{Config, ConfigError, PeerConfig};
 use crate::lifecycle::background::state::watch_state;
 use crate::lifecycle::background::uses;
 use crate::lifecycle::first_token::Root;
@@ -96,7 +96,7 @@ pub fn open_with(
 async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<LocalNode, OpenError> {
     let mut addresses = Addresses::take(config, around.has_sockets()).await?;
     // A command would create a first token that no user gets to see.
-    let is_command = matches!(config.standing.role, Role::Command | Role::Reader);
+    let is_command = config.standing.opener.is_command() || config.standing.only_reads;
     let root = if is_command { None } else { Root::settle(config)? };
     let directory = open_directory(config, around).await?;
     around.take_directory().map_err(|reason| OpenError::Shared {
@@ -365,7 +365,7 @@ async fn open_audit(
         return Ok(Recorder::off());
     };
     let data_dir = config.data_dir.clone();
-    if config.standing.role == Role::Reader {
+    if config.standing.only_reads {
         return Ok(Recorder::only_reading(&audit, &data_dir));
     }
     Ok(blocking(around, move || Recorder::open(&audit, &data_dir, node_id)).await??)
@@ -448,7 +448,8 @@ fn service_config(config: &Config, around: &Arc<dyn Surroundings>) -> ServiceCon
         value_bytes_max: config.value_bytes_max,
         watches_max: config.watches_max,
         memory_bytes: config.memory_bytes,
-        keeps_capacity: config.standing.role != Role::Program,
+        keeps_capacity: config.standing.keeps_capacity,
+        guards_memory: config.is_on_demand,
         compression: config.compression,
         slow_request: config.slow_request,
         surroundings: Arc::clone(around),

@@ -1,18 +1,21 @@
-//! What a data directory records about its program, and what other processes may do with it (I30, ADR 113).
+//! What a data directory declares and records, and what each process may do with it (I30, I34, ADR 113, ADR 127).
 //!
 //! ```text
-//!   a program starts ──▶ Custody ──▶ program.json, running.json
+//!   a node starts ──▶ Custody ──▶ program.json, declared.json, running.json
 //!                                          │
-//!   a command or a guest ──▶ Survey ──▶ Access ─┬─ own:  the node, with the settings of the program
-//!                                               ├─ read: the node on a disk that keeps its writes in memory
-//!                                               └─ neither
+//!   an Opener ──▶ Survey ──────────────────┴─┬─ own:  the node, with what the directory declares
+//!                                            ├─ read: the node on a disk that keeps its writes in memory
+//!                                            └─ neither
 //! ```
 //!
 //! Not here: the socket of a shared directory, and the search for its owner (`concord-handle`). The formats are in
 //! `docs/internals/shared-directory.md`.
 
 mod access;
+mod applied;
+mod copy;
 mod custody;
+mod declared;
 mod fence;
 mod locks;
 mod needs;
@@ -20,13 +23,21 @@ mod overlay;
 mod presence;
 mod reader;
 mod record;
+pub mod server;
 mod survey;
+mod unused;
 
-pub use self::access::{LastOwner, Opener, Refusal};
+pub use self::access::{LastOwner, Refusal};
+pub(crate) use self::applied::Applied;
+pub use self::applied::lacking_safeguards;
+pub use self::copy::accept_move;
 pub use self::custody::open;
-pub use self::locks::{GuestLock, is_locked};
+pub use self::declared::{GuestDeclaration, record_settings_file, settings_id};
+pub use self::locks::{GuestLock, HeldFile, is_locked};
 pub use self::presence::check_other_views;
 pub use self::reader::{Fingerprint, Time};
 pub use self::record::{ProgramState, forget_cluster, program_state};
 pub use self::survey::Survey;
+pub use crate::configuration::config::declaration::SettingsFile;
+pub use crate::configuration::settings::opener::Opener;
 pub use crate::os::boot_id;

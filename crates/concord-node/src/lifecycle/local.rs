@@ -7,6 +7,7 @@ mod cluster;
 pub(crate) mod comparisons;
 mod engine;
 pub(crate) mod latest;
+mod overdue;
 mod recovery;
 pub(crate) mod running;
 mod secret;
@@ -249,6 +250,7 @@ impl LocalNode {
     }
 
     async fn stop_all(&self) -> Result<(), Error> {
+        self.finish_before_stop().await;
         self.inner.running.drain(self.service().node()).await;
         drop(self.inner.running.reopening.lock().await);
         // Watches do not end by themselves, and the listener waits for its requests.

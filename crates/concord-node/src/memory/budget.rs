@@ -17,7 +17,7 @@ mod writes;
 
 use std::fmt;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock, Weak};
 
 use concord_audit::Recorder;
@@ -52,6 +52,8 @@ struct Shared {
     store_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
     /// The memory of this node. 0: it is not known.
     memory: AtomicU64,
+    /// Whether the store must stay within the capacity of this node, also if its limit is higher.
+    is_guarded: AtomicBool,
     members: AtomicU64,
     /// The reserved bytes of each [`Part`].
     long: AtomicU64,
@@ -86,6 +88,7 @@ impl Budget {
         Self(Arc::new(Shared {
             store_bytes: Box::new(store_bytes),
             memory: AtomicU64::new(memory_bytes.unwrap_or(0)),
+            is_guarded: AtomicBool::new(false),
             members: AtomicU64::new(1),
             long: AtomicU64::new(0),
             writes: AtomicU64::new(0),
@@ -133,6 +136,15 @@ impl Budget {
 
     pub(crate) fn capacity(&self) -> Option<u64> {
         self.plan().map(|plan| plan.capacity_bytes)
+    }
+
+    pub(crate) fn set_guarded(&self, is_guarded: bool) {
+        self.0.is_guarded.store(is_guarded, SeqCst);
+    }
+
+    /// Returns the capacity of this node, if the store must stay within it.
+    pub(crate) fn guarded_capacity(&self) -> Option<u64> {
+        self.0.is_guarded.load(SeqCst).then(|| self.capacity()).flatten()
     }
 
     /// Returns a reference that does not keep the store in memory.

@@ -75,8 +75,10 @@ pub(crate) struct ServiceConfig {
     pub(crate) value_bytes_max: usize,
     pub(crate) watches_max: usize,
     pub(crate) memory_bytes: Option<u64>,
-    /// Whether the node stands in for a program, whose capacity then stays in the state.
+    /// Whether the capacity in the state stays as it is, whatever the memory of this node.
     pub(crate) keeps_capacity: bool,
+    /// Whether the node keeps the store within its own memory, also below the limit.
+    pub(crate) guards_memory: bool,
     pub(crate) compression: CompressionConfig,
     pub(crate) slow_request: Option<Duration>,
     pub(crate) surroundings: Arc<dyn Surroundings>,

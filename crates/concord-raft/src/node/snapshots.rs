@@ -33,6 +33,10 @@ const ABSENT: Duration = Duration::from_secs(10);
 /// The size of the further entries that are kept for followers, as a multiple of the snapshot. If a link can carry the
 /// writes, they are smaller than the snapshot that travels in the same time.
 const KEPT_SNAPSHOTS: u64 = 2;
+/// How often a node that is about to stop looks whether its snapshot is complete.
+const FINISH_LOOK: Duration = Duration::from_millis(10);
+/// How long it then waits for the purge of its log.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why no snapshot could be taken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -255,6 +259,40 @@ impl<M: Machine> Node<M> {
             taken = self.snapshot_now() => taken.map_err(SnapshotError::Stopped),
             reason = next_obstacle(&mut obstacle) => Err(SnapshotError::NoRoom { reason }),
         }
+    }
+
+    /// Waits for the snapshot that is due, if there is one, and for the purge of the log behind it. For the only member
+    /// of a cluster. It does not wait for disk space.
+    #[doc(hidden)]
+    pub async fn finish_snapshot(&self) {
+        let (inner, engine) = (&self.inner, &self.inner.engine);
+        let (before, obstacle) = (engine.backlog.snapshot_index(), engine.backlog.obstacle());
+        while engine.backlog.is_due() && engine.backlog.snapshot_index() == before {
+            if engine.stop.reason().is_some() || obstacle.borrow().is_some() {
+                return;
+            }
+            tokio::time::sleep(FINISH_LOOK).await;
+        }
+        let taken = engine.backlog.snapshot_index();
+        let upto = inner.spare_unread(taken, inner.purgeable(taken, &[]));
+        let Some(upto) = upto.filter(|upto| engine.metrics().purged.map(|id| id.index) < Some(*upto)) else {
+            return;
+        };
+        let purge = async {
+            engine
+                .until(|metrics| metrics.snapshot.map_or(0, |id| id.index) >= taken)
+                .await;
+            let raft = engine.raft.clone();
+            let asked = engine
+                .tasks
+                .scope(async move { raft.trigger().purge_log(upto).await });
+            if asked.await.is_ok() {
+                engine
+                    .until(|metrics| metrics.purged.map(|id| id.index) >= Some(upto))
+                    .await;
+            }
+        };
+        drop(tokio::time::timeout(PURGE_TIMEOUT, purge).await);
     }
 }
 

@@ -1,17 +1,19 @@
-//! `concord serve`: serves a data directory on a Unix socket in it, for as long as it has clients (ADR 122).
+//! `concord serve`: serves a data directory on a Unix socket in it, for as long as it has clients (ADR 122, ADR 127).
 //!
 //! ```text
 //!   starter ─▶ server: lock the directory ── taken ─▶ open the store ─▶ bind ─▶ "ready" ─▶ no client is left ─▶ end
-//!                          ▲  └─ held ─▶ connect ── accepted ─▶ exit with 0
+//!                          ▲  └─ held ─▶ connect ── accepted ─▶ exit with 0, or replace that server
 //!                          └── refused ─────┘
 //! ```
 //!
 //! Not here: whether the server is the owner, a guest or a stand-in (`concord-handle`), and its requests (`concord-http`).
 
+mod control;
 mod detach;
 mod directory;
 mod log;
-mod settings;
+mod record;
+pub(super) mod settings;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,16 +21,22 @@ use std::time::Duration;
 
 use concord_cli::{CliError, ServeArgs};
 use concord_core::memory::node_memory_bytes;
-use concord_http::{DirectorySocket, HttpConfig};
-use concord_kv::interface::directory::{GuestLock, stands_in};
-use concord_kv::{Concord, Config, OpenError};
+use concord_http::DirectorySocket;
+use concord_kv::interface::directory::server::{self, SOCKET};
+use concord_kv::interface::directory::stands_in;
+use concord_kv::{Concord, OpenError};
+use concord_raft::StopReason;
 use concord_raft::os::{OsDisk, raise_open_files_max, usable_memory_bytes};
 use concord_raft::ports::Disk as _;
 use tokio::time::{Instant, sleep, timeout};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
+use self::control::Request;
 use self::directory::{Directory, LOOK_INTERVAL};
 use self::log::Log;
+use self::record::Record;
+use self::settings::Settings;
+use super::start::systemd::Systemd;
 use super::start::{END_TIMEOUT, failed, runtime_builder, start_logging};
 use crate::os::{self, StopSignals, daemon};
 
@@ -36,6 +44,33 @@ use crate::os::{self, StopSignals, daemon};
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long running requests may delay the end. Watches never finish, and the next server waits.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a server that has handed over waits for the start of the program, before it opens the directory again.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why a server that works ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    Idle,
+    Signal,
+    Asked(Request),
+    /// Its node has stopped, because a program wants the directory.
+    Handover,
+}
+
+impl End {
+    const fn reason(self) -> &'static str {
+        match self {
+            Self::Idle => "no client is left",
+            Self::Signal => "a signal has arrived",
+            Self::Asked(Request::Stop) => "`concord serve --stop` has asked for it",
+            Self::Asked(Request::Restart) => "`concord serve --restart` has asked for it",
+            Self::Asked(Request::Replace) => {
+                "a newer server, one with more memory, or a service replaces this one"
+            }
+            Self::Handover => "a program takes the directory over, whose guest this server becomes",
+        }
+    }
+}
 
 pub(super) fn run(args: &ServeArgs) -> Result<(), CliError> {
     if !daemon::IS_SUPPORTED {
@@ -43,56 +78,84 @@ pub(super) fn run(args: &ServeArgs) -> Result<(), CliError> {
         return Err(OpenError::Unsupported { what }.into());
     }
     let given = &args.directory;
-    let created = OsDisk.create_dir_all(given).and_then(|()| given.canonicalize());
-    let path = created.map_err(|error| directory::unusable(given, error))?;
+    let created = if args.stop || args.restart {
+        Ok(())
+    } else {
+        OsDisk.create_dir_all(given)
+    };
+    let path = created.and_then(|()| given.canonicalize());
+    let path = path.map_err(|error| directory::unusable(given, error))?;
+    if args.stop {
+        return control::stop(&path);
+    }
+    if args.restart {
+        control::restart(&path)?;
+    }
     if args.detached {
-        daemon::leave_session();
-    } else if !args.foreground {
+        daemon::leave_starter();
+    } else if !args.foreground && !args.service {
         return detach::start(&path, args.idle);
     }
-    match Directory::lock(&path)? {
-        Some(directory) => run_server(args, &path, Arc::new(directory)),
-        None => Ok(()),
+    // The program may be replaced from here on, and a relative path means nothing after the next step.
+    let mut record = Record::new(args)?;
+    let Some(directory) = Directory::lock(&path, args.service, || control::replace(&path, &record))? else {
+        return Ok(());
+    };
+    let directory = Arc::new(directory);
+    let end = run_server(args, &path, &directory, &mut record);
+    // The record goes before the lock, because the next server writes its own.
+    let program = record.into_program();
+    drop(directory);
+    match end? {
+        End::Asked(Request::Restart) | End::Handover => Err(detach::start_again(&program, &path, args)),
+        End::Idle | End::Signal | End::Asked(Request::Stop | Request::Replace) => Ok(()),
     }
 }
 
 /// Prepares the process of the server, and runs that.
-fn run_server(args: &ServeArgs, path: &Path, directory: Arc<Directory>) -> Result<(), CliError> {
-    let loaded = settings::load(path)?;
-    let (config, http) = settings::split(&loaded);
+fn run_server(
+    args: &ServeArgs,
+    path: &Path,
+    directory: &Arc<Directory>,
+    record: &mut Record,
+) -> Result<End, CliError> {
+    let settings = Settings::load(path)?;
+    let stated_memory = settings.config.memory_bytes;
     // This may start the program again with the same arguments, in the new working directory.
     if args.directory.is_absolute() {
-        os::fit_allocator_to(node_memory_bytes(config.memory_bytes, usable_memory_bytes()));
+        os::fit_allocator_to(node_memory_bytes(stated_memory, usable_memory_bytes()));
     }
     let log = args.detached.then(Arc::<Log>::default);
     drop(start_logging(
-        &loaded.config.logging,
+        &settings.loaded.config.logging,
         log.clone().map(BoxMakeWriter::new),
     )?);
-    for warning in loaded.warnings() {
+    for warning in settings.loaded.warnings() {
         tracing::warn!("{warning}");
-    }
-    if Path::new(settings::FILE).exists() && stands_in(&config) {
-        tracing::warn!(
-            "the directory belongs to another program, whose settings for the store replace those of {}",
-            settings::FILE
-        );
     }
     if let Err(error) = raise_open_files_max() {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
-    let runtime = runtime_builder(config.memory_bytes)
+    let runtime = runtime_builder(stated_memory)
         .enable_all()
         .thread_name("concord")
         .build();
     let runtime = runtime.map_err(|error| CliError::io("cannot start", error))?;
     os::delay_huge_pages(&runtime, path);
-    runtime.spawn(Arc::clone(&directory).exit_when_deleted());
+    runtime.spawn(Arc::clone(directory).exit_when_deleted());
     let served = runtime.block_on(async {
-        let concord = open(config, &directory).await?;
-        let served = serve(&concord, &directory, &http, args.idle, log.as_deref()).await;
-        let stopped = concord.shutdown().await;
-        served.and(stopped.map_err(CliError::from))
+        let concord = Concord::open(settings.config.clone()).await?;
+        if let Err(error) = concord.wait_until_ready(READY_TIMEOUT).await {
+            tracing::warn!(%error, "the store is not ready");
+        }
+        let server = Server {
+            args,
+            concord: &concord,
+            directory,
+            settings: &settings,
+        };
+        let served = server.serve(record, log.as_deref()).await;
+        server.stop(served).await
     });
     runtime.shutdown_timeout(END_TIMEOUT);
     directory.remove_process_id();
@@ -103,55 +166,103 @@ fn run_server(args: &ServeArgs, path: &Path, directory: Arc<Directory>) -> Resul
     })
 }
 
-async fn open(config: Config, directory: &Directory) -> Result<Concord, CliError> {
-    // Such clients count as living guests, so the start extends their leases.
-    let _clients = directory
-        .may_have_clients()
-        .then(|| GuestLock::take(&config.data_dir));
-    let concord = Concord::open(config).await?;
-    if let Err(error) = concord.wait_until_ready(READY_TIMEOUT).await {
-        tracing::warn!(%error, "the store is not ready");
-    }
-    Ok(concord)
+/// A server whose store is open.
+struct Server<'a> {
+    args: &'a ServeArgs,
+    concord: &'a Concord,
+    directory: &'a Directory,
+    settings: &'a Settings,
 }
 
-/// Serves until no client is left, a signal arrives or the node fails. Only a detached server has a `log`.
-async fn serve(
-    concord: &Concord,
-    directory: &Directory,
-    http: &HttpConfig,
-    idle: Duration,
-    log: Option<&Log>,
-) -> Result<(), CliError> {
-    let mut stop = StopSignals::new().map_err(|error| CliError::io("cannot listen for signals", error))?;
-    let socket = directory.listen(concord, http)?;
-    tracing::info!(process = std::process::id(), "serving {}", directory::SOCKET);
-    if let Some(log) = log {
-        log.open();
-        detach::report_ready()?;
-    }
-    let ended = tokio::select! {
-        biased;
-        // The failure of a node is reported even if the server would end anyway.
-        failure = failed(concord) => Err(failure),
-        () = stop.next() => Ok("a signal has arrived"),
-        () = without_clients(&socket, idle) => Ok("no client is left"),
-    };
-    directory.exit_if_deleted();
-    if !socket.take_activity() {
-        directory.remove_socket();
-    }
-    drop(timeout(DRAIN_TIMEOUT, socket.shutdown()).await);
-    ended.map(|reason| tracing::info!("stopping, because {reason}"))
-}
-
-/// Completes when the socket has had no connection for this time.
-async fn without_clients(socket: &DirectorySocket, idle: Duration) {
-    let mut used_at = Instant::now();
-    while used_at.elapsed() < idle {
-        sleep(LOOK_INTERVAL).await;
-        if socket.take_activity() {
-            used_at = Instant::now();
+impl Server<'_> {
+    /// Serves until the end, or until the node fails. Only a detached server has a `log`.
+    async fn serve(&self, record: &mut Record, log: Option<&Log>) -> Result<End, CliError> {
+        let mut stop =
+            StopSignals::new().map_err(|error| CliError::io("cannot listen for signals", error))?;
+        let systemd = if self.args.service {
+            Systemd::from_environment()
+        } else {
+            Systemd::default()
+        };
+        self.directory.exit_if_deleted();
+        if self.args.service {
+            let marked = server::mark_service(Path::new(directory::HERE));
+            marked.map_err(|error| CliError::io(format!("cannot write {}", server::SERVICE), error))?;
         }
+        record.refresh(self.concord, &self.settings.config);
+        let socket = self.directory.listen(self.concord, &self.settings.http)?;
+        tracing::info!(process = std::process::id(), "serving {SOCKET}");
+        if let Some(log) = log {
+            log.open();
+            detach::report_ready()?;
+        }
+        systemd.serves().await;
+        let ended = tokio::select! {
+            biased;
+            // The failure of a node is reported even if the server would end anyway.
+            stopped = self.concord.stopped() => match stopped {
+                Ok(StopReason::Shutdown) => Ok(End::Handover),
+                Ok(_) | Err(_) => Err(failed(self.concord).await),
+            },
+            () = stop.next() => Ok(End::Signal),
+            end = self.look(&socket, record) => Ok(end),
+        };
+        if matches!(ended, Ok(End::Signal | End::Asked(Request::Stop))) {
+            systemd.stopping(None).await;
+        }
+        self.directory.exit_if_deleted();
+        // I36: only clients without the lock need the socket as their sign.
+        if !socket.take_activity() || !server::has_invisible_clients(Path::new(directory::HERE)) {
+            self.directory.remove_socket();
+        }
+        drop(timeout(DRAIN_TIMEOUT, socket.shutdown()).await);
+        ended.inspect(|end| tracing::info!("stopping, because {}", end.reason()))
+    }
+
+    /// Keeps the record right. Completes when the socket has had no connection for long enough, or a request asks for it.
+    async fn look(&self, socket: &DirectorySocket, record: &mut Record) -> End {
+        let mut used_at = Instant::now();
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            self.directory.exit_if_deleted();
+            record.refresh(self.concord, &self.settings.config);
+            let request = control::take_request(record.start());
+            if socket.take_activity() || self.args.service {
+                used_at = Instant::now();
+            }
+            let end = match request {
+                Some(request @ (Request::Restart | Request::Replace)) => return End::Asked(request),
+                Some(Request::Stop) => End::Asked(Request::Stop),
+                None if used_at.elapsed() >= self.args.idle => End::Idle,
+                None => continue,
+            };
+            // I37: clients that come meanwhile are served, and do not wait for the next server.
+            if let Some(node) = self.concord.running_node() {
+                node.finish_overdue().await;
+            }
+            match end == End::Idle && socket.take_activity() {
+                true => used_at = Instant::now(),
+                false => return end,
+            }
+        }
+    }
+
+    /// Stops the store.
+    async fn stop(&self, served: Result<End, CliError>) -> Result<End, CliError> {
+        // The next server is waiting, or the work is done.
+        if let Some(node) = self
+            .concord
+            .running_node()
+            .filter(|_| !matches!(served, Ok(End::Signal)))
+        {
+            node.leave_overdue();
+        }
+        let stopped = self.concord.shutdown().await;
+        let end = served.and_then(|end| stopped.map(|()| end).map_err(CliError::from))?;
+        let deadline = Instant::now() + HANDOVER_TIMEOUT;
+        while end == End::Handover && !stands_in(&self.settings.config) && Instant::now() < deadline {
+            sleep(LOOK_INTERVAL / 5).await;
+        }
+        Ok(end)
     }
 }

@@ -6,7 +6,7 @@
 mod again;
 mod announce;
 mod reload;
-mod systemd;
+pub(super) mod systemd;
 
 use std::io::IsTerminal;
 use std::sync::Arc;
@@ -43,7 +43,10 @@ pub(super) fn run(args: &StartArgs) -> Result<(), CliError> {
     run_with(
         config::load(args)?,
         Box::new(move || config::load(&again)),
-        |_| Ok(()),
+        |config| {
+            super::serve::settings::add_to_start(config, args.config.as_deref());
+            Ok(())
+        },
         &|_| {},
     )
 }

@@ -10,20 +10,81 @@ pub(crate) const IS_SUPPORTED: bool = cfg!(unix);
 
 #[cfg(unix)]
 mod unix {
-    use std::fs::File;
-    use std::io::Result;
+    use std::fs::{self, File, Permissions};
+    use std::io::{Error, ErrorKind, Result};
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+    use std::os::unix::process::CommandExt as _;
+    use std::path::Path;
+    use std::process::Command;
 
     use rustix::fs::{Mode, OFlags};
+    use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, setrlimit};
+    use tokio::signal::unix::{SignalKind, signal};
 
-    /// Keeps the descriptors that this process has inherited from its children, except the standard ones.
-    pub(crate) fn withhold_descriptors() {
+    /// Keeps the descriptors that this process has inherited from its children, except the standard ones. Keeps their
+    /// exit codes too, which the system drops while SIGCHLD is ignored.
+    pub(crate) fn prepare_for_child() {
         close_fds::set_fds_cloexec_threadsafe(3, &[]);
+        // The handler stays after the end of the runtime.
+        drop(with_runtime(async { signal(SignalKind::child()) }));
+        // Root can do this for a server of another user.
+        reset_priorities();
     }
 
-    /// Leaves the session of the starter, and with it the signals of its terminal.
-    pub(crate) fn leave_session() {
+    /// I35: leaves the session of the starter with the signals of its terminal, and lifts the limits that it may lift.
+    pub(crate) fn leave_starter() {
         // This fails only for a process that has left already, and has replaced itself since.
         _ = rustix::process::setsid();
+        for resource in [Resource::Cpu, Resource::Fsize, Resource::Data, Resource::As] {
+            let maximum = getrlimit(resource).maximum;
+            _ = setrlimit(
+                resource,
+                Rlimit {
+                    current: maximum,
+                    maximum,
+                },
+            );
+        }
+    }
+
+    /// Takes back `nice` and `choom`. The system refuses the first to most users.
+    fn reset_priorities() {
+        const SCORE: &str = "/proc/self/oom_score_adj";
+        if rustix::process::getpriority_process(None).is_ok_and(|nice| nice > 0) {
+            _ = rustix::process::setpriority_process(None, 0);
+        }
+        if fs::read_to_string(SCORE).is_ok_and(|score| score.trim().parse().is_ok_and(|score: i32| score > 0))
+        {
+            drop(fs::write(SCORE, "0"));
+        }
+    }
+
+    /// Returns the user and the group of the store, or of the empty directory, if this process is root and they are not.
+    pub(crate) fn user_for(directory: &Path) -> Option<(u32, u32)> {
+        let paths = [
+            directory.join("program.json"),
+            directory.join("identity"),
+            directory.to_owned(),
+        ];
+        let found = paths.iter().find_map(|path| path.symlink_metadata().ok())?;
+        (rustix::process::geteuid().is_root() && found.uid() != 0).then(|| (found.uid(), found.gid()))
+    }
+
+    pub(crate) fn run_as(command: &mut Command, (user, group): (u32, u32)) {
+        command.uid(user).gid(group);
+    }
+
+    /// Runs a command in this process. Returns only if that fails.
+    pub(crate) fn replace_process(command: &mut Command) -> Error {
+        command.exec()
+    }
+
+    /// Creates a file that a server of another user can read.
+    pub(crate) fn create_readable(name: &str) -> Result<File> {
+        let file = File::create_new(name)?;
+        // Some mounts have fixed permissions.
+        drop(file.set_permissions(Permissions::from_mode(0o644)));
+        Ok(file)
     }
 
     /// Replaces standard output and standard error, so that their readers see the end.
@@ -44,9 +105,34 @@ mod unix {
         Ok(rustix::fs::open(name, flags, Mode::RUSR | Mode::WUSR)?.into())
     }
 
-    /// Checks that a process listens on a socket.
-    pub(crate) async fn check_socket(name: &str) -> Result<()> {
-        tokio::net::UnixStream::connect(name).await.map(drop)
+    /// Checks that a process listens on a socket. Returns its id, unless it runs in another container.
+    pub(crate) fn listener_of(name: &str) -> Result<Option<u32>> {
+        with_runtime(async {
+            let stream = tokio::net::UnixStream::connect(name).await?;
+            Ok(concord_kv::interface::directory::peer(&stream).and_then(|(_, process)| process))
+        })
+    }
+
+    /// Returns whether a client has started this server. Only Linux can tell.
+    pub(crate) fn is_detached(process: u32) -> bool {
+        let line = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
+        line.split(|byte| *byte == 0).any(|word| word == b"--detached")
+    }
+
+    pub(crate) fn terminate(process: u32) -> Result<()> {
+        let process = i32::try_from(process).ok().and_then(Pid::from_raw);
+        Ok(rustix::process::kill_process(
+            process.ok_or(ErrorKind::NotFound)?,
+            Signal::TERM,
+        )?)
+    }
+
+    /// The runtime of the server depends on settings, which are read later.
+    fn with_runtime<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_io()
+            .build()?
+            .block_on(work)
     }
 }
 
@@ -54,11 +140,27 @@ mod unix {
 #[cfg(not(unix))]
 mod other {
     use std::fs::File;
-    use std::io::{ErrorKind::Unsupported, Result};
+    use std::io::{Error, ErrorKind::Unsupported, Result};
+    use std::path::Path;
+    use std::process::Command;
 
-    pub(crate) const fn withhold_descriptors() {}
+    pub(crate) const fn prepare_for_child() {}
 
-    pub(crate) const fn leave_session() {}
+    pub(crate) const fn leave_starter() {}
+
+    pub(crate) const fn user_for(_: &Path) -> Option<(u32, u32)> {
+        None
+    }
+
+    pub(crate) const fn run_as(_: &mut Command, _: (u32, u32)) {}
+
+    pub(crate) fn replace_process(_: &mut Command) -> Error {
+        Unsupported.into()
+    }
+
+    pub(crate) fn create_readable(_: &str) -> Result<File> {
+        Err(Unsupported.into())
+    }
 
     pub(crate) fn close_output() -> Result<()> {
         Err(Unsupported.into())
@@ -68,7 +170,15 @@ mod other {
         Err(Unsupported.into())
     }
 
-    pub(crate) async fn check_socket(_: &str) -> Result<()> {
+    pub(crate) fn listener_of(_: &str) -> Result<Option<u32>> {
+        Err(Unsupported.into())
+    }
+
+    pub(crate) const fn is_detached(_: u32) -> bool {
+        false
+    }
+
+    pub(crate) fn terminate(_: u32) -> Result<()> {
         Err(Unsupported.into())
     }
 }

@@ -1,6 +1,11 @@
 //! `--dir` and `concord console`, against a program that serves no HTTP.
 
+mod control;
+mod manual;
+mod openers;
+mod rules;
 mod serve;
+mod server;
 mod stand_in;
 
 use std::io::{BufRead as _, BufReader};
@@ -29,6 +34,18 @@ fn ok(dir: &Path, line: &str) -> String {
     let output = run(dir, line);
     assert!(output.status.success(), "{line}: {}", stderr(&output));
     stdout(&output).to_owned()
+}
+
+fn json(dir: &Path, line: &str) -> Value {
+    serde_json::from_str(&ok(dir, &format!("{line} --output json"))).unwrap()
+}
+
+fn limit(dir: &Path) -> Value {
+    let status = json(dir, "status");
+    status
+        .pointer("/storage/size/limit_bytes")
+        .cloned()
+        .unwrap_or_default()
 }
 
 #[track_caller]

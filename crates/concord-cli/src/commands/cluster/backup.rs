@@ -334,6 +334,7 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     });
     progress.end();
     let restored = restored.map_err(refused)?;
+    concord_kv::interface::directory::note_restore(data_dir);
     let cluster_id = format!("{:032x}", restored.identity.cluster_id.unwrap_or_default());
     let node_id = restored.identity.node_id;
     if args.client.output == Output::Json {
@@ -367,6 +368,7 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
         out.hint(
             "add your usual settings: a backup has none, and by default a node asks no client for a token",
         )?;
+        out.hint("for Python or `concord serve`, start nothing: put your concord.toml into the directory")?;
     }
     out.flush()
 }

@@ -2,6 +2,7 @@
 //!
 //! Every endpoint is asked, because one node may be cut off from a cluster that works.
 
+use concord_kv::interface::directory::ProgramState;
 use concord_remote::http::{Client, ClientError, Request};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,7 @@ use crate::session::Session;
 /// The levels, in the order of the output.
 const LEVELS: [&str; 4] = ["unavailable", "degraded", "warning", "ok"];
 /// The checks whose results depend on the process of the program.
-const OF_PROGRAM: [&str; 5] = ["archive", "audit", "backups", "encryption", "memory"];
+const OF_PROGRAM: [&str; 3] = ["audit", "encryption", "memory"];
 
 #[derive(Debug, Deserialize, Serialize)]
 struct Health {
@@ -51,6 +52,7 @@ pub(crate) async fn health(session: &mut Session) -> Result<(), CliError> {
     let mut health = combined(session.client.endpoints().iter().zip(answers).collect())?;
     if let Some(directory) = &session.directory {
         add_program(&mut health, directory);
+        add_settings_error(&mut health, directory);
     }
     let printed = print(&mut session.out, &health);
     let failing = health.findings.iter().filter(|found| found.level == health.state);
@@ -81,18 +83,38 @@ fn add_program(health: &mut Health, directory: &Directory) {
             .retain(|found| !OF_PROGRAM.contains(&found.check.as_str()));
         message += &format!(", and has not checked: {}", OF_PROGRAM.join(", "));
     }
-    let is_down = directory.is_down();
+    let (level, advice) = match (directory.is_down(), directory.program) {
+        (true, _) => ("unavailable", Some("start the program")),
+        (false, ProgramState::OnDemand) => ("ok", None),
+        (false, _) => ("warning", Some("start the program")),
+    };
+    add(health, ("program", level), message, advice);
+}
+
+/// Adds that the next start of the server will fail.
+fn add_settings_error(health: &mut Health, directory: &Directory) {
+    if let Some(error) = &directory.settings_error {
+        let is_replaced = |found: &Finding| found.check == "settings" && found.level == "ok";
+        health.findings.retain(|found| !is_replaced(found));
+        let message = format!("concord.toml cannot be loaded, so no server can start: {error}");
+        let advice = "correct the file, or run this command where the server runs";
+        add(health, ("settings", "degraded"), message, Some(advice));
+    }
+}
+
+fn add(health: &mut Health, (check, level): (&str, &str), message: String, advice: Option<&str>) {
     health.findings.push(Finding {
-        check: "program".to_owned(),
-        level: if is_down { "unavailable" } else { "warning" }.to_owned(),
+        check: check.to_owned(),
+        level: level.to_owned(),
         node_id: None,
         message,
-        advice: Some("start the program".to_owned()),
+        advice: advice.map(str::to_owned),
         secondary: false,
         silent_member: false,
     });
-    let has = |level: &&&str| health.findings.iter().any(|found| found.level == **level);
-    health.state = LEVELS.iter().find(has).copied().unwrap_or_default().to_owned();
+    let has = |level: &&str| *level != "ok" && health.findings.iter().any(|found| found.level == *level);
+    let state = LEVELS.into_iter().find(has).unwrap_or("healthy");
+    state.clone_into(&mut health.state);
 }
 
 async fn ask(node: &Client) -> Result<Health, CliError> {

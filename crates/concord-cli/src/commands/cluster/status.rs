@@ -7,7 +7,6 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::args::ClientArgs;
-use crate::directory::Purpose;
 use crate::error::{CliError, Exit};
 use crate::output::{note, plain};
 use crate::session::Session;
@@ -38,14 +37,10 @@ pub(crate) async fn ready(session: &mut Session, wait: Option<Duration>) -> Resu
 }
 
 /// `concord --dir DIR ready`. It waits for a program that has crashed, which a supervisor may start again.
-pub(crate) async fn ready_of_directory(
-    args: &ClientArgs,
-    purpose: Purpose,
-    wait: Option<Duration>,
-) -> Result<(), CliError> {
+pub(crate) async fn ready_of_directory(args: &ClientArgs, wait: Option<Duration>) -> Result<(), CliError> {
     let end = Instant::now() + wait.unwrap_or_default();
     loop {
-        let mut session = Session::new(args, purpose).await?;
+        let mut session = Session::new(args, concord_kv::interface::directory::Opener::Inspect).await?;
         let Some(directory) = session.directory.take() else {
             return Ok(());
         };

@@ -4,6 +4,7 @@
 //! small calls. Large calls and unsent answers use the budget of all clients.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use concord_core::Revision;
 use concord_core::wire::Wire as _;
 use concord_node::LocalNode;
 use concord_node::authorizer::Caller;
-use concord_node::directory::Fingerprint;
+use concord_node::directory::{Fingerprint, GuestDeclaration};
 use concord_node::limits::{ANSWER_SMALL_BYTES, BODY_BYTES_MAX, BODY_SMALL_BYTES, BODY_STALL_TIMEOUT};
 use concord_node::room::{self, Seat, Upload};
 use concord_remote::socket::{CALL_HEAD_BYTES, FrameHead, GREETING, Step, VERSION};
@@ -22,7 +23,6 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Bu
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::Role;
 use crate::concord::{Answered, answer_call};
 use crate::error::{Error, ErrorKind};
 use crate::limits::GUEST_BYTES;
@@ -39,8 +39,28 @@ const STALL_TIMEOUT: Duration = BODY_STALL_TIMEOUT;
 /// Why a connection has ended.
 pub(super) enum End {
     Closed,
-    /// A program that can own the directory has connected to a command.
+    /// A process has connected to which this owner hands over.
     ProgramArrived,
+}
+
+/// To whom an owner hands its directory over.
+#[derive(Clone, Debug)]
+pub(super) enum Handover {
+    Never,
+    /// To a program with a declaration in this directory.
+    ToDeclared(PathBuf),
+    /// To every process that claims the directory.
+    Always,
+}
+
+impl Handover {
+    fn is_due(&self) -> bool {
+        match self {
+            Self::Never => false,
+            Self::ToDeclared(directory) => !GuestDeclaration::all(directory).is_empty(),
+            Self::Always => true,
+        }
+    }
 }
 
 type More = BoxStream<'static, Result<Bytes, Error>>;
@@ -108,7 +128,7 @@ pub(super) async fn refuse(stream: &mut (impl AsyncWrite + Unpin), error: &Error
 pub(super) async fn serve(
     node: LocalNode,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    role: Role,
+    handover: Handover,
     must_close: watch::Receiver<bool>,
     fingerprint: Option<Fingerprint>,
 ) -> End {
@@ -117,7 +137,7 @@ pub(super) async fn serve(
         return End::Closed;
     };
     match hello {
-        [VERSION, 1] if role != Role::Program => return End::ProgramArrived,
+        [VERSION, 1] if handover.is_due() => return End::ProgramArrived,
         [VERSION, _] => {}
         [other, _] => {
             let message = format!("its owner reads calls of version {VERSION}, not of version {other}");

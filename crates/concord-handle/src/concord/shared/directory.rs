@@ -38,14 +38,9 @@ pub(super) struct Record {
     pub(super) machine_version: u8,
     /// Whether the node needs the settings of its cluster.
     pub(super) is_member: bool,
-    /// Whether the last program that has begun to start is `concord serve`.
+    /// Whether the last program that has begun to start is `concord serve`, or a restore has created the directory.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_on_demand: bool,
-}
-
-/// Returns whether a node with these settings can belong to a cluster with other nodes.
-pub(super) const fn is_member(config: &Config) -> bool {
-    config.peers.is_some() || config.from_archive
 }
 
 /// Who has a directory open.
@@ -256,9 +251,15 @@ impl Lock {
         self.file.is_some() && self.directory.file(LOCK) == self.file
     }
 
+    pub(super) fn change_record(&self, change: impl FnOnce(&mut Record)) {
+        self.directory.change_record(change);
+    }
+}
+
+impl Directory {
     /// Changes the record, atomically. It only helps guests, so a full disk does not stop the node.
     pub(super) fn change_record(&self, change: impl FnOnce(&mut Record)) {
-        let (path, before) = (self.directory.0.join(RECORD), self.directory.record());
+        let (path, before) = (self.0.join(RECORD), self.record());
         let (mut record, temporary) = (before.clone(), path.with_extension("tmp"));
         (record.process, record.boot_id) = (std::process::id(), boot_id());
         change(&mut record);

@@ -6,13 +6,14 @@ use std::time::Duration;
 use concord_audit::Origin;
 use concord_node::LocalNode;
 use concord_node::authorizer::Caller;
-use concord_node::directory::{Fingerprint, GuestLock};
+use concord_node::directory::{Fingerprint, GuestLock, Opener};
 use concord_raft::StopReason;
 use concord_remote::Calls;
 use tokio::sync::watch;
 
+use super::connection::Handover;
 use super::search::{Found, Search};
-use super::{End, Guest, GuestHandle, Intent, Progress, Role, connection, owner, unless_stopped};
+use super::{End, Guest, GuestHandle, Progress, connection, owner, unless_stopped};
 use crate::concord::remote::Remote;
 use crate::concord::{Backend, Concord};
 use crate::error::{Error, ErrorKind};
@@ -26,7 +27,7 @@ const READER_INTERVAL: Duration = Duration::from_millis(100);
 impl Search {
     /// Returns a handle whose calls go to each owner in turn.
     pub(super) fn follow(self, found: Found) -> Concord {
-        if let (Role::Program, Err(unable)) = (self.role, self.survey(true).to_own()) {
+        if let (Opener::Program, Err(unable)) = (self.opener, self.survey(true).to_own()) {
             tracing::warn!(
                 reason = unable.reason,
                 "this process is a guest, and cannot take the directory over"
@@ -55,7 +56,7 @@ impl Search {
         mut must_stop: watch::Receiver<bool>,
         progress: &Progress,
     ) -> (StopReason, Result<(), Error>) {
-        let may_hold_leases = matches!(self.role, Role::Program | Role::Command(Intent::Write));
+        let may_hold_leases = matches!(self.opener, Opener::Program | Opener::Command);
         let mut is_alive = None;
         loop {
             if may_hold_leases && is_alive.is_none() {
@@ -69,8 +70,7 @@ impl Search {
                     }
                 }
                 Found::Reader(node, fingerprint, _) => {
-                    let follows = matches!(self.role, Role::Command(intent) if intent.follows());
-                    let reading = self.use_node(&node, follows.then_some(fingerprint));
+                    let reading = self.use_node(&node, self.opener.follows().then_some(fingerprint));
                     let reason = unless_stopped(&mut must_stop, reading).await;
                     let stopped = node.shutdown().await;
                     if reason != Some(StopReason::Shutdown) {
@@ -96,7 +96,7 @@ impl Search {
         must_stop: &mut watch::Receiver<bool>,
         progress: &Progress,
     ) -> Option<(StopReason, Result<(), Error>)> {
-        let is_program = self.role == Role::Program;
+        let is_program = !self.opener.is_command();
         if is_program {
             tracing::info!(directory = %self.directory.path().display(), "this process is now the owner");
             drop(progress.node.set(node.clone()));
@@ -126,7 +126,8 @@ impl Search {
             while is_current() {
                 let (mut near, far) = tokio::io::duplex(PIPE_BYTES);
                 let (_open, closing) = watch::channel(false);
-                let serve = connection::serve(node.clone(), far, Role::Program, closing, fingerprint.clone());
+                let serve =
+                    connection::serve(node.clone(), far, Handover::Never, closing, fingerprint.clone());
                 let call = async move {
                     if let Ok(Ok(())) = self.link.greet(&mut near, false).await {
                         self.link.run(near).await;

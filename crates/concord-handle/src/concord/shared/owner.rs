@@ -10,7 +10,7 @@ use concord_audit::Origin;
 use concord_core::memory::MemoryPlan;
 use concord_input::path::FileId;
 use concord_node::config::{Config, ConfigError};
-use concord_node::directory::GuestLock;
+use concord_node::directory::{GuestLock, Opener};
 use concord_node::interface::{Bound, Interface, Server, Tls};
 use concord_node::{LocalNode, OpenError, OpenErrorKind};
 use concord_raft::StopReason;
@@ -20,8 +20,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 
-use super::directory::{Lock, SOCKET, is_member};
-use super::{Role, connection, unless_stopped};
+use super::connection::Handover;
+use super::directory::{Lock, SOCKET};
+use super::{connection, unless_stopped, upload};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{GUEST_BYTES, GUESTS_MAX};
 use crate::os;
@@ -34,21 +35,28 @@ const CALLS_BEFORE_CLOSING: Duration = Duration::from_millis(500);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Opens the node of a directory whose lock this process has taken.
-pub(super) async fn open(config: &Config, role: Role, lock: Lock) -> Result<LocalNode, OpenError> {
+pub(super) async fn open(config: &Config, opener: Opener, lock: Lock) -> Result<LocalNode, OpenError> {
     lock.change_record(|record| {
         record.is_starting = true;
-        if role == Role::Program {
+        if !opener.is_command() {
             record.is_on_demand = config.is_on_demand;
         }
     });
     let (directory, lock) = (lock.directory.clone(), Arc::new(Mutex::new(Some(lock))));
-    let config = config.clone().interface(Guests(Arc::clone(&lock), role));
+    upload::remove_all(directory.path());
+    // I34: the handle of a Rust program is its node, so only the server can stop being the program.
+    let handover = match (opener.is_command(), config.is_on_demand, config.declares()) {
+        (true, ..) | (false, true, false) => Handover::Always,
+        (false, true, true) => Handover::ToDeclared(directory.path().to_owned()),
+        (false, false, _) => Handover::Never,
+    };
+    let config = config.clone().interface(Guests(Arc::clone(&lock), handover));
     let opened = concord_node::open(config).await;
     if let Some(unused) = lock.lock().take() {
         unused.change_record(|record| record.is_starting = false);
     }
-    opened.map_err(|error| match (role, &error) {
-        (Role::Command(_), OpenError::PeersMissing { .. }) => {
+    opened.map_err(|error| match (opener.is_command(), &error) {
+        (true, OpenError::PeersMissing { .. }) => {
             let reason =
                 "it belongs to the member of a cluster, which a command never runs: start its program";
             directory.error(OpenErrorKind::Refused, reason)
@@ -68,7 +76,7 @@ pub(super) async fn stopped(node: &LocalNode) -> StopReason {
 
 /// The interface for guests. It binds only when the node runs, and so holds both locks.
 #[derive(Clone, Debug)]
-struct Guests(Arc<Mutex<Option<Lock>>>, Role);
+struct Guests(Arc<Mutex<Option<Lock>>>, Handover);
 
 impl Interface for Guests {
     fn check(&self, _: &Config) -> Result<(), ConfigError> {
@@ -114,8 +122,8 @@ impl Bound for Guests {
         };
         let owner = Owner {
             node: node.clone(),
-            role: self.1,
-            is_member: is_member(config),
+            handover: self.1.clone(),
+            is_member: config.is_member(),
             socket,
             lock: held.take().expect("it was there a moment ago"),
             guests: Arc::clone(&listening.guests),
@@ -179,7 +187,7 @@ impl Server for Listening {
 
 struct Owner {
     node: LocalNode,
-    role: Role,
+    handover: Handover,
     is_member: bool,
     socket: (os::Listener, Option<FileId>),
     lock: Lock,
@@ -198,6 +206,8 @@ impl Owner {
             _ = stopped(&node) => {}
             _ = unless_stopped(&mut closing, self.accept(&mut connections, &must_close)) => {}
         }
+        // The next owner is waiting, or the stop has finished that work already.
+        node.leave_overdue();
         let Self { socket, lock, .. } = self;
         if lock.is_current() && lock.directory.file(SOCKET) == socket.1 {
             // The next owner removes a socket that stays.
@@ -213,7 +223,7 @@ impl Owner {
         drop(lock);
     }
 
-    /// Accepts guests. Ends only in a command, when a program wants the directory.
+    /// Accepts guests. Ends when this owner hands the directory over.
     async fn accept(&mut self, connections: &mut JoinSet<connection::End>, must_close: &watch::Sender<bool>) {
         let mut checks = tokio::time::interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -241,8 +251,8 @@ impl Owner {
                 }
                 Ok(stream) => {
                     let origin = os::peer(&stream).map(|(user, process)| Origin::of_guest(user, process));
-                    let serve =
-                        connection::serve(self.node.clone(), stream, self.role, must_close.subscribe(), None);
+                    let (node, handover) = (self.node.clone(), self.handover.clone());
+                    let serve = connection::serve(node, stream, handover, must_close.subscribe(), None);
                     connections.spawn(concord_audit::scope(origin, serve));
                 }
                 Err(error) => {

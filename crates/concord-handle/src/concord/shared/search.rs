@@ -4,16 +4,19 @@ use std::io;
 use std::time::Duration;
 
 use concord_node::config::Config;
-use concord_node::directory::{Fingerprint, Opener, Survey, Time, check_other_views};
+use concord_node::directory::{
+    Fingerprint, GuestDeclaration, HeldFile, Opener, Survey, Time, check_other_views, lacking_safeguards,
+    record_settings_file,
+};
 use concord_node::{LocalNode, OpenError, OpenErrorKind};
 use concord_remote::Link as _;
 use concord_remote::socket::SocketLink;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::command::Way;
 use super::directory::{self, Directory, Holder};
-use super::{Role, owner, unless_stopped};
+use super::{owner, unless_stopped};
 use crate::error::ErrorKind;
 use crate::limits::SETUP_READY_TIMEOUT;
 use crate::os;
@@ -28,12 +31,17 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 const PROGRAMS_FIRST: Duration = Duration::from_secs(1);
 /// The shortest wait for an owner. It needs a second to replace a socket that was deleted.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+/// How long a new guest waits for the settings of an owner that has just begun to serve.
+const RECORD_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct Search {
     pub(super) directory: Directory,
     pub(super) link: SocketLink,
     pub(super) config: Config,
-    pub(super) role: Role,
+    /// [`Opener::Program`] also after a takeover.
+    pub(super) opener: Opener,
+    /// The declaration of a program, while it is a guest.
+    pub(super) declaration: Mutex<Option<HeldFile>>,
 }
 
 pub(super) enum Found {
@@ -61,14 +69,15 @@ impl From<OpenError> for Miss {
 }
 
 impl Search {
-    pub(super) fn new(directory: Directory, mut config: Config, role: Role) -> Self {
+    pub(super) fn new(directory: Directory, mut config: Config, opener: Opener) -> Self {
         // The working directory may change while the handle lives.
         directory.path().clone_into(&mut config.data_dir);
         Self {
             directory,
             link: SocketLink::default(),
             config,
-            role,
+            opener,
+            declaration: Mutex::default(),
         }
     }
 
@@ -78,34 +87,85 @@ impl Search {
         let mut stream = os::connect(self.directory.path(), directory::SOCKET).await?;
         let process = os::peer(&stream).and_then(|(_, process)| process);
         self.link.set_peer(self.directory.describe_owner(process));
-        let can_own = self.role == Role::Program && self.survey(is_takeover).to_own().is_ok();
+        // I34: the server with `concord.toml` has a declaration, so a command hands over to it as well.
+        let has_claim = !self.opener.is_command() || (self.config.is_on_demand && self.config.declares());
+        let can_own = has_claim && self.survey(is_takeover).to_own().is_ok();
+        if !self.opener.is_command() && self.declaration.lock().is_none() {
+            *self.declaration.lock() = GuestDeclaration::show(&self.config);
+        }
         let greeted = self.link.greet(&mut stream, can_own).await?;
-        Ok(greeted.map(|()| stream).map_err(|refusal| {
+        let greeted = greeted.map_err(|refusal| {
             let kind = match refusal.kind() == ErrorKind::Unsupported {
                 true => OpenErrorKind::NewerVersion,
                 false => OpenErrorKind::InUse,
             };
             self.directory.error(kind, refusal.message())
-        }))
+        });
+        Ok(greeted.and_then(|()| self.check_owner(process)).map(|()| stream))
+    }
+
+    /// I34: the member of a cluster is never the guest of a store outside its cluster.
+    fn check_owner(&self, process: Option<u32>) -> Result<(), OpenError> {
+        let setting = self
+            .config
+            .cluster_setting()
+            .filter(|_| !self.opener.is_command());
+        let Some(setting) = setting.filter(|_| !self.directory.record().is_member) else {
+            return Ok(());
+        };
+        if let Err(refusal) = self.survey(false).to_own() {
+            return Err(self.directory.refusal(refusal, false));
+        }
+        let reason = format!(
+            "this process has {setting}, but {} runs outside any cluster, and does not hand over: stop it, or give it the \
+             same settings",
+            self.directory.describe_owner(process)
+        );
+        Err(self.directory.error(OpenErrorKind::Refused, reason))
+    }
+
+    /// I34: a guest names each of its safeguards that the owner lacks. The health check of the owner does so too.
+    pub(super) async fn report_lacking(&self) {
+        if self.config.is_on_demand {
+            record_settings_file(&self.config);
+        } else if self.opener.is_command() {
+            return;
+        }
+        let deadline = Instant::now() + RECORD_TIMEOUT;
+        while self.config.declares() && Instant::now() < deadline {
+            match lacking_safeguards(&self.config) {
+                None => sleep(PAUSE_LAST).await,
+                Some(lacking) if lacking.is_empty() => return,
+                Some(lacking) => {
+                    let (lacking, owner) = (lacking.join(", "), self.link.peer().unwrap_or_default());
+                    return tracing::warn!(
+                        "this process declares {lacking}, but is a guest, and {owner} runs without that: restart that \
+                         process, or give it the same settings"
+                    );
+                }
+            }
+        }
     }
 
     /// Looks at the directory. `is_takeover` says that this handle has been a guest.
     pub(super) fn survey(&self, is_takeover: bool) -> Survey {
-        let opener = match self.role {
-            Role::Program if is_takeover => Opener::Guest,
-            Role::Program => Opener::Program,
-            Role::Command(_) => Opener::Command,
+        let opener = match self.opener.is_command() || !is_takeover {
+            true => self.opener,
+            false => Opener::Guest,
         };
         self.directory.survey(&self.config, opener)
     }
 
-    fn way(&self, survey: &Survey) -> Result<Way, Miss> {
-        let way = match self.role {
-            Role::Program => survey.to_own().map(|_| Way::Own),
-            Role::Command(_) if !survey.has_store() => return Err(Miss::Unable(self.directory.no_store())),
-            Role::Command(intent) => intent.way(survey),
-        };
-        let can_read = self.role == Role::Program || survey.check_read().is_ok();
+    /// Returns the state that this process reads. `None`: it becomes the owner.
+    fn way(&self, survey: &Survey, is_takeover: bool) -> Result<Option<Time>, Miss> {
+        let may_create = !self.opener.is_command() || (self.config.stands_in && !is_takeover);
+        if !survey.has_store() && !may_create {
+            return Err(Miss::Unable(self.directory.no_store()));
+        }
+        let (way, can_read) = (
+            survey.reads_at(),
+            !self.opener.is_command() || survey.check_read().is_ok(),
+        );
         way.map_err(|refusal| Miss::Unable(self.directory.refusal(refusal, can_read)))
     }
 
@@ -113,7 +173,7 @@ impl Search {
     async fn attempt(&self, is_takeover: bool) -> Result<Found, Miss> {
         let fingerprint = Fingerprint::of(self.directory.path());
         let mut survey = self.survey(is_takeover);
-        if self.role != Role::Program {
+        if self.opener.is_command() {
             // Nothing below may change the files of a running node.
             match self.directory.holder() {
                 Holder::None => {}
@@ -121,12 +181,11 @@ impl Search {
                 Holder::Unshared => return Err(Miss::Unable(self.directory.unshared())),
             }
         }
-        let way = self.way(&survey)?;
-        if let Way::Read(time) = way {
+        if let Some(time) = self.way(&survey, is_takeover)? {
             let node = self.read(&mut survey, time, &fingerprint).await?;
             return Ok(Found::Reader(node, fingerprint, Box::new(survey)));
         }
-        if self.role != Role::Program && !survey.knows_members() {
+        if self.opener.is_command() && survey.has_store() && !survey.knows_members() {
             // The directory of an earlier release may belong to a member, whose files must stay as they are.
             let node = self.read(&mut survey, Time::Stored, &fingerprint).await?;
             drop(node.shutdown().await);
@@ -140,7 +199,8 @@ impl Search {
         let config = survey
             .to_own()
             .map_err(|it| Miss::Unable(self.directory.refusal(it, true)))?;
-        Ok(Found::Node(owner::open(config, self.role, lock).await?))
+        self.declaration.lock().take();
+        Ok(Found::Node(owner::open(config, self.opener, lock).await?))
     }
 
     /// Loads the store, and checks the decision with what it shows.
@@ -153,7 +213,7 @@ impl Search {
         check_other_views(self.directory.path(), false).await?;
         let (node, checked) = match survey.read(time, self.config.memory_bytes).await {
             _ if !fingerprint.is_current() => return Err(Miss::Busy),
-            read => (read?, self.way(survey)),
+            read => (read?, self.way(survey, true)),
         };
         checked.map(|_| node)
     }
@@ -212,7 +272,7 @@ impl Search {
         must_stop: &mut watch::Receiver<bool>,
     ) -> Result<Option<Found>, OpenError> {
         let (began, mut pause, mut reported) = (Instant::now(), PAUSE_FIRST, String::new());
-        let lets_others_first = self.role != Role::Program || self.survey(true).is_small();
+        let lets_others_first = self.opener.is_command() || self.survey(true).is_small();
         loop {
             let Some(connected) = unless_stopped(must_stop, self.connect(true)).await else {
                 return Ok(None);
@@ -222,11 +282,10 @@ impl Search {
                 Err(_) if lets_others_first && began.elapsed() < PROGRAMS_FIRST => Err(Miss::Busy),
                 Err(_) => self.attempt(true).await,
             };
-            let follows = matches!(self.role, Role::Command(intent) if intent.follows());
             pause = match found {
                 Ok(found) => return Ok(Some(found)),
                 Err(Miss::Busy) => (pause * 2).min(PAUSE_LAST),
-                Err(Miss::Unable(error)) if follows && error.kind() == OpenErrorKind::InUse => {
+                Err(Miss::Unable(error)) if self.opener.follows() && error.kind() == OpenErrorKind::InUse => {
                     return Err(error);
                 }
                 Err(Miss::Unable(error)) => {
@@ -251,14 +310,6 @@ impl Search {
         if *reported != reason {
             tracing::warn!(%reason, "this guest has no owner, and waits for one");
             *reported = reason;
-        }
-    }
-
-    /// Returns what the user of a command must know about what it has found.
-    pub(super) fn notes(&self, found: &Found) -> Vec<String> {
-        match (self.role, found) {
-            (Role::Command(intent), Found::Reader(_, _, survey)) => intent.notes(survey),
-            _ => Vec::new(),
         }
     }
 }

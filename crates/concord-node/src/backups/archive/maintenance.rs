@@ -166,6 +166,7 @@ impl Maintenance {
             series,
             mark: state.mark,
         };
+        past.update(|progress| progress.is_tidy = false);
         let task = tokio::spawn(async move {
             let done = past
                 .work(move |archive| run.perform(archive, state, &mut known.lock()))
@@ -203,11 +204,16 @@ impl Run {
                 .checked
                 .is_none_or(|(last, at)| last != base || at.elapsed() >= past.check_pause());
         let is_due = is_due && base.mark.index <= self.mark.index;
+        // The end of a short run waits for the first merge, and must not wait for the checksum of the state as well.
+        let first = known
+            .checked
+            .is_none()
+            .then(|| self.tidy(archive, &catalog, &series, known));
         // Either way, the state is freed here.
         let witness = Some(state.chunks)
             .filter(|_| is_due)
             .map(|chunks| chunks.witness(self.mark));
-        let tidied = self.tidy(archive, &catalog, &series, known);
+        let tidied = first.unwrap_or_else(|| self.tidy(archive, &catalog, &series, known));
         if let Some(witness) = witness.transpose()? {
             let (catalog, series) = self.list(archive)?;
             past.prove(archive, &catalog, (&series, base), witness)?;
@@ -317,6 +323,7 @@ impl Run {
                 self.past.suspect(&damage.with_cause());
             }
         }
+        self.past.update(|progress| progress.is_tidy = true);
         Ok(())
     }
 

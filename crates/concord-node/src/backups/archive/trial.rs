@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use concord_core::ids::LogIndex;
+use concord_core::ids::{LogIndex, Revision};
 use concord_raft::archive::{Archive, Base, Catalog, Point};
 
 use super::Past;
@@ -42,6 +42,20 @@ impl Past {
         {
             self.note(Some(error), |progress| &mut progress.upkeep_error);
         }
+    }
+
+    /// Reads all files that a restore of the newest state needs, for a node that only reads. Returns their last revision.
+    pub(crate) async fn read_newest(&self) -> Result<Revision, Error> {
+        // The writer finds out which history is that of this node.
+        self.reach(|_| true).await;
+        let past = self.clone();
+        let read = move |archive: &Archive| {
+            let catalog = past.own_catalog(archive)?;
+            let (series, base) = catalog.start_for(Point::End)?;
+            archive.read_back(&catalog, series, &base)?;
+            Ok(series.end.revision)
+        };
+        self.work(read).await
     }
 
     /// Ends the proof after a failed read, and makes the next check due. Returns whether there was a proof.

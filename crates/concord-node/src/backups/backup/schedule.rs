@@ -5,6 +5,7 @@
 //! backup deleted or damaged makes the schedule look again at once. It replaces such a backup at most once in each
 //! interval, because a job may move every backup away.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -13,10 +14,10 @@ use concord_raft::StopReason;
 use concord_raft::backup::NewestBackup;
 use concord_raft::os::OsClock;
 use concord_raft::ports::Clock as _;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-use super::{Backups, KeepBackups};
+use super::{BackupInfo, Backups, KeepBackups};
 use crate::configuration::config::BackupConfig;
 use crate::error::Error;
 use crate::lifecycle::local::{LocalNode, WeakNode};
@@ -27,21 +28,45 @@ const LOOK: Duration = Duration::from_secs(1);
 /// The pause after the first failure. It doubles after each further one.
 const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(600);
+/// How long a node that is about to stop waits for the list of its backups.
+const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Creates scheduled backups and deletes those that are not retained, until the node stops.
 pub(crate) fn schedule(concord: &LocalNode, config: &BackupConfig) {
-    let Some(every) = config.interval else {
+    let only_reads = concord.service().node().only_reads();
+    let Some(every) = config.interval.filter(|_| !only_reads) else {
         return;
     };
     let keep = KeepBackups {
         count: config.keep_count,
         days: config.keep_days,
     };
-    let schedule = Schedule::new(every, keep);
+    let schedule = Arc::new(Mutex::new(Schedule::new(every, keep)));
+    let backups = concord.service().backups();
+    backups.schedule.get_or_init(|| Arc::clone(&schedule));
     // A weak reference: the schedule does not keep the node running.
     let node = concord.downgrade();
     let stopped = concord.service().node().stopped();
-    tokio::spawn(schedule.run(node, stopped));
+    tokio::spawn(run(schedule, node, stopped));
+}
+
+async fn run(
+    schedule: Arc<Mutex<Schedule>>,
+    node: WeakNode,
+    mut stopped: watch::Receiver<Option<StopReason>>,
+) {
+    loop {
+        let pause = schedule.lock().await.until_look();
+        tokio::select! {
+            biased;
+            _ = stopped.wait_for(Option::is_some) => return,
+            () = tokio::time::sleep(pause) => {}
+        }
+        let Some(concord) = node.upgrade() else {
+            return;
+        };
+        schedule.lock().await.look(&concord).await;
+    }
 }
 
 impl LocalNode {
@@ -65,9 +90,35 @@ impl LocalNode {
             Ok(found?)
         }
     }
+
+    /// Returns the header of the newest backup of this cluster that is not known to be damaged.
+    pub(crate) async fn newest_listed_backup(&self) -> Result<Option<BackupInfo>, Error> {
+        let repository = self.service().backups().repository.clone();
+        let cluster_id = self.service().node().cluster_id();
+        let listed = blocking(move || repository.list()).await??.into_iter();
+        let backups = listed.filter_map(|it| Some(BackupInfo::new(it.name.as_str(), &it.file.ok()?)));
+        let own = backups.filter(|backup| Some(backup.cluster_id) == cluster_id);
+        Ok(own.max_by_key(|backup| backup.created_at))
+    }
+
+    /// Makes the scheduled backup that is due, or waits for the one in progress. If none is due, it reads only headers.
+    pub(crate) async fn finish_backup(&self) {
+        let backups = self.service().backups();
+        let (Some(schedule), Some(every)) = (backups.schedule.get(), backups.interval()) else {
+            return;
+        };
+        let Ok(listed) = tokio::time::timeout(LIST_TIMEOUT, self.newest_listed_backup()).await else {
+            return;
+        };
+        let age = |backup: BackupInfo| Duration::from_millis(OsClock.now().since(backup.created_at).get());
+        if listed.ok().flatten().is_none_or(|newest| age(newest) >= every) {
+            schedule.lock().await.look(self).await;
+        }
+    }
 }
 
-struct Schedule {
+#[derive(Debug)]
+pub(in crate::backups) struct Schedule {
     every: Duration,
     keep: KeepBackups,
     /// When to check the backups next.
@@ -95,41 +146,36 @@ impl Schedule {
         }
     }
 
-    async fn run(mut self, node: WeakNode, mut stopped: watch::Receiver<Option<StopReason>>) {
-        let look = LOOK.min(self.every);
-        loop {
-            // A leader wakes up when a backup is due, any other node to find out whether it has become the leader.
-            let left = self.due.saturating_duration_since(Instant::now());
-            let pause = if left.is_zero() { look } else { look.min(left) };
-            tokio::select! {
-                biased;
-                _ = stopped.wait_for(Option::is_some) => return,
-                () = tokio::time::sleep(pause) => {}
+    /// A leader wakes up when a backup is due, any other node to find out whether it has become the leader.
+    fn until_look(&self) -> Duration {
+        let (look, left) = (
+            LOOK.min(self.every),
+            self.due.saturating_duration_since(Instant::now()),
+        );
+        if left.is_zero() { look } else { look.min(left) }
+    }
+
+    async fn look(&mut self, concord: &LocalNode) {
+        // One backup of the cluster is enough, and the leader has the most recent state.
+        let status = concord.service().node().status();
+        if status.leader != Some(status.node_id) {
+            // A node that becomes the leader checks the backups immediately.
+            self.due = Instant::now();
+            return;
+        }
+        let is_lost = concord.service().backups().counts().newest() < self.newest;
+        if Instant::now() < self.due && !is_lost {
+            return;
+        }
+        match self.perform(concord).await {
+            Ok(next) => {
+                self.failures = 0;
+                self.due = Instant::now() + next;
             }
-            let Some(concord) = node.upgrade() else {
-                return;
-            };
-            // One backup of the cluster is enough, and the leader has the most recent state.
-            let status = concord.service().node().status();
-            if status.leader != Some(status.node_id) {
-                // A node that becomes the leader checks the backups immediately.
-                self.due = Instant::now();
-                continue;
-            }
-            let is_lost = concord.service().backups().counts().newest() < self.newest;
-            if Instant::now() < self.due && !is_lost {
-                continue;
-            }
-            match self.perform(&concord).await {
-                Ok(next) => {
-                    self.failures = 0;
-                    self.due = Instant::now() + next;
-                }
-                Err(error) => {
-                    let pause = self.pause();
-                    tracing::error!(%error, retry_in = ?pause, "a scheduled backup failed");
-                    self.due = Instant::now() + pause;
-                }
+            Err(error) => {
+                let pause = self.pause();
+                tracing::error!(%error, retry_in = ?pause, "a scheduled backup failed");
+                self.due = Instant::now() + pause;
             }
         }
     }

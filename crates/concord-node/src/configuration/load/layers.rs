@@ -29,6 +29,18 @@ impl Sources {
         let place = self.get(key).or_else(|| self.get(&format!("{key}_file")));
         place.cloned().unwrap_or(Place::Code)
     }
+
+    /// Returns whether somebody has written a file of settings, or has turned a safeguard on or off.
+    fn declare(&self) -> bool {
+        let is_safeguard = |key: &str| {
+            ["audit.", "auth.", "backup."]
+                .iter()
+                .any(|it| key.starts_with(it))
+        };
+        self.0
+            .iter()
+            .any(|(key, source)| is_safeguard(key) || matches!(source, Place::File { .. }))
+    }
 }
 
 /// The last valid value of each setting.
@@ -130,6 +142,7 @@ impl Layers {
         if let (Some(etcd), Some(clients)) = (&mut values.etcd, &values.clients) {
             etcd.http = clients.clone();
         }
+        values.node.is_declared = self.sources.declare();
         Ok(values)
     }
 

@@ -1,27 +1,29 @@
 //! In whose name a node runs. No user sets this: it follows from how a process has come to its directory.
 
-/// Who runs a node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Role {
-    /// The program of the directory.
-    #[default]
-    Program,
-    /// A guest that has taken over.
-    Guest,
-    /// A command or a stand-in.
-    Command,
-    /// A command that changes no file.
-    Reader,
-}
+use concord_core::ids::Millis;
+
+use super::opener::Opener;
 
 /// How a node differs from that of the program.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Standing {
-    pub(crate) role: Role,
+    pub(crate) opener: Opener,
+    /// Whether the node changes no file.
+    pub(crate) only_reads: bool,
+    /// Whether the settings already have what the directory declares.
+    pub(crate) is_surveyed: bool,
+    /// Whether the process has come with a declaration of its own.
+    pub(crate) has_own_declaration: bool,
+    /// The id of the content of `concord.toml` that the settings take into account.
+    pub(crate) settings_id: Option<String>,
+    /// Whether the memory of this process leaves the limit of the store as it is.
+    pub(crate) keeps_capacity: bool,
     /// Whether this process was a guest of the last owner, and so may hold leases.
     pub(crate) is_takeover: bool,
     /// Whether the time before this start counts against leases.
     pub(crate) counts_downtime: bool,
+    /// How far the replicated clock was ahead of the wall clock before that time.
+    pub(crate) clock_ahead: Millis,
     /// Whether the node keeps its log for an archive that it does not know.
     pub(crate) keeps_log: bool,
     /// Why this process cannot use the backups of the program.

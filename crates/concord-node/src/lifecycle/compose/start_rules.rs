@@ -13,7 +13,7 @@ use concord_raft::offline::SurvivorFacts;
 use concord_raft::{Node, StartError, StartMode, StopReason};
 use futures::future::{BoxFuture, FutureExt as _};
 
-use crate::configuration::config::{Config, ConfigError, Role, Start, peer_tls};
+use crate::configuration::config::{Config, ConfigError, Start, peer_tls};
 use crate::lifecycle::local::running::Running;
 use crate::surroundings::{Step, Surroundings};
 
@@ -25,7 +25,8 @@ pub(super) fn rules(config: &Config) -> StartRules {
     rules.forms_no_cluster = !config.allow_new_cluster;
     rules.keeps_machine_version = config.keeps_machine_version;
     rules.counts_downtime = config.standing.counts_downtime;
-    rules.only_reads = config.standing.role == Role::Reader;
+    rules.clock_ahead = config.standing.clock_ahead;
+    rules.only_reads = config.standing.only_reads;
     rules.cluster_name.clone_from(&config.cluster_name);
     (rules.from_archive, rules.takeover_after) = (config.from_archive, config.takeover_after);
     rules.close_timeout = config.close_timeout;
@@ -78,7 +79,7 @@ pub(super) fn prepare(config: &Config, node: &Node<Store>, gossip: Option<&Gossi
 }
 
 /// Returns whether a store has more than a node writes by itself: settings, records of members and the first token.
-fn has_writes(view: &ReadView) -> bool {
+pub(crate) fn has_writes(view: &ReadView) -> bool {
     let policy = Policy::of(view);
     let is_unused = view.revision() <= Revision::EMPTY
         && view.is_vacant()

@@ -3,22 +3,11 @@
 use concord_core::memory::MemoryPlan;
 use concord_core::version::MachineVersion;
 
+use super::Opener;
 use super::record::{NAME, Usage};
 use crate::lifecycle::open_error::OpenErrorKind;
 
 const MIB: u64 = 1 << 20;
-
-/// Why a process opens a directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Opener {
-    /// A shared program starts. Its settings apply, and it records them.
-    Program,
-    /// A guest takes over. Where it has no setting of its own, that of the program applies.
-    Guest,
-    /// A command or a stand-in runs the node until a program wants it. Only the settings of the program apply.
-    Command,
-}
 
 /// What the last owner of a shared directory has said, also one of an earlier release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,15 +31,6 @@ pub struct Refusal {
     pub reason: String,
 }
 
-/// What a process may do.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Access {
-    Own,
-    /// It may not own the directory, for this reason.
-    Read(Refusal),
-    Neither(Refusal),
-}
-
 /// What a process has found.
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
@@ -68,8 +48,12 @@ pub(super) struct Facts {
     pub(super) unreadable: Option<String>,
     /// Why the directory cannot be written.
     pub(super) unwritable: Option<String>,
-    /// Whether the program could not use the files that this process creates.
-    pub(super) is_other_user: bool,
+    /// The user who could not use the files that this process creates.
+    pub(super) other_user: Option<u32>,
+    /// Whether the process is `concord serve`, whose user and memory are those of whoever has started it.
+    pub(super) is_on_demand: bool,
+    /// Why the declaration of this process cannot apply to this directory.
+    pub(super) conflict: Option<String>,
     pub(super) store: Usage,
     pub(super) memory_bytes: Option<u64>,
     pub(super) program_memory_bytes: Option<u64>,
@@ -79,16 +63,7 @@ pub(super) struct Facts {
     pub(super) archive_gap: Option<String>,
 }
 
-/// I30: a process owns the directory only if it can leave it as the program would.
-pub(super) fn decide(facts: &Facts) -> Access {
-    match (why_not_read(facts), why_not_own(facts)) {
-        (Some(refusal), _) => Access::Neither(refusal),
-        (None, Some(refusal)) => Access::Read(refusal),
-        (None, None) => Access::Own,
-    }
-}
-
-fn why_not_read(facts: &Facts) -> Option<Refusal> {
+pub(super) fn why_not_read(facts: &Facts) -> Option<Refusal> {
     let (found, known) = (facts.last_owner.machine_version, MachineVersion::NEWEST.get());
     if found > known {
         return Some(Refusal {
@@ -107,7 +82,11 @@ fn why_not_read(facts: &Facts) -> Option<Refusal> {
     (!fits).then(|| too_large(store_bytes, memory))
 }
 
-fn why_not_own(facts: &Facts) -> Option<Refusal> {
+/// I30: a process owns the directory only if it can leave it as the program would.
+pub(super) fn why_not_own(facts: &Facts) -> Option<Refusal> {
+    if let Some(refusal) = why_not_read(facts) {
+        return Some(refusal);
+    }
     if let Some(error) = &facts.unwritable {
         return Some(Refusal {
             kind: OpenErrorKind::StorageFailed,
@@ -117,8 +96,13 @@ fn why_not_own(facts: &Facts) -> Option<Refusal> {
     if let Some(refusal) = why_not_member(facts) {
         return Some(refusal);
     }
-    if facts.is_other_user {
-        return refused("its files belong to another user: run this process as that user".to_owned());
+    if let Some(user) = facts.other_user {
+        return refused(format!(
+            "its files belong to another user (uid {user}): run this process as that user, or change their owner"
+        ));
+    }
+    if let Some(conflict) = &facts.conflict {
+        return refused(conflict.clone());
     }
     let ids = facts.last_owner.node_id.zip(facts.node_id);
     if let Some((found, wanted)) = ids.filter(|(found, wanted)| found != wanted) {
@@ -126,18 +110,18 @@ fn why_not_own(facts: &Facts) -> Option<Refusal> {
             "it belongs to node {found}, and the configuration says node {wanted}"
         ));
     }
+    if let Some(memory) = scarce_memory(facts)
+        && facts.store.data_bytes > data_bytes_max(facts, memory)
+    {
+        return Some(too_large(facts.store.data_bytes, memory));
+    }
     if facts.opener == Opener::Program {
         return None;
     }
-    if let (Opener::Command, Some(damage)) = (facts.opener, &facts.record_damage) {
+    if let (true, Some(damage)) = (facts.opener.is_command(), &facts.record_damage) {
         return refused(format!(
             "{NAME} {damage}: start the program, which writes it again"
         ));
-    }
-    if let Some(memory) = scarce_memory(facts)
-        && facts.store.data_bytes > MemoryPlan::of(memory).capacity_bytes
-    {
-        return Some(too_large(facts.store.data_bytes, memory));
     }
     let gap = facts.audit_gap.as_ref().or(facts.archive_gap.as_ref())?;
     refused(format!(
@@ -147,12 +131,12 @@ fn why_not_own(facts: &Facts) -> Option<Refusal> {
 
 fn why_not_member(facts: &Facts) -> Option<Refusal> {
     let setting = facts.member_by?;
-    match facts.opener {
-        Opener::Command => refused(format!(
+    match facts.opener.is_command() {
+        true => refused(format!(
             "it belongs to the member of a cluster ({setting}), which a command never runs: start its program"
         )),
-        Opener::Program | Opener::Guest if facts.has_cluster_settings => None,
-        Opener::Program | Opener::Guest => Some(Refusal {
+        false if facts.has_cluster_settings => None,
+        false => Some(Refusal {
             kind: OpenErrorKind::Config,
             reason: format!(
                 "it belongs to the member of a cluster ({setting}): give this process the same settings for peers. If \
@@ -162,13 +146,22 @@ fn why_not_member(facts: &Facts) -> Option<Refusal> {
     }
 }
 
-/// Returns the memory of a stand-in that may have less than the program.
+/// A server stops accepting data at its capacity. It must still start after the write that has crossed that.
+fn data_bytes_max(facts: &Facts, memory_bytes: u64) -> u64 {
+    let plan = MemoryPlan::of(memory_bytes);
+    match facts.is_on_demand {
+        true => plan.stores_bytes,
+        false => plan.capacity_bytes,
+    }
+}
+
+/// Returns the memory of a stand-in or a server that may have less than the program.
 fn scarce_memory(facts: &Facts) -> Option<u64> {
     let is_less = |own: &u64| facts.program_memory_bytes.is_none_or(|program| *own < program);
     facts
         .memory_bytes
         .filter(is_less)
-        .filter(|_| facts.opener != Opener::Program)
+        .filter(|_| facts.opener != Opener::Program || facts.is_on_demand)
 }
 
 fn too_large(store_bytes: u64, memory_bytes: u64) -> Refusal {
@@ -204,7 +197,9 @@ mod tests {
             record_damage: None,
             unreadable: None,
             unwritable: None,
-            is_other_user: false,
+            other_user: None,
+            is_on_demand: false,
+            conflict: None,
             store: Usage {
                 data_bytes: 50 * MIB,
                 history_bytes: 0,
@@ -221,7 +216,7 @@ mod tests {
     #[test]
     fn i30_each_fact_decides_what_each_process_may_do() {
         type Change = fn(&mut Facts);
-        let cases: [(Change, &str); 14] = [
+        let cases: [(Change, &str); 17] = [
             (|_| {}, "ooo"),
             (|it| it.memory_bytes = Some(384 * MIB), "ooo"),
             (|it| it.memory_bytes = Some(192 * MIB), "orr"),
@@ -236,7 +231,16 @@ mod tests {
             (|it| it.record_damage = Some("is damaged".to_owned()), "oor"),
             (|it| it.audit_gap = Some("no secret".to_owned()), "orr"),
             (|it| it.archive_gap = Some("no key".to_owned()), "orr"),
-            (|it| it.is_other_user = true, "rrr"),
+            (|it| it.other_user = Some(7), "rrr"),
+            (|it| it.conflict = Some("a copy".to_owned()), "rrr"),
+            (
+                |it| (it.is_on_demand, it.memory_bytes) = (true, Some(192 * MIB)),
+                "ooo",
+            ),
+            (
+                |it| (it.is_on_demand, it.memory_bytes) = (true, Some(128 * MIB)),
+                "rrr",
+            ),
             (|it| it.unwritable = Some("read-only".to_owned()), "rrr"),
             (|it| it.unreadable = Some("denied".to_owned()), "nnn"),
             (|it| it.last_owner.machine_version = u8::MAX, "nnn"),
@@ -245,10 +249,10 @@ mod tests {
             let access = [Opener::Program, Opener::Guest, Opener::Command].map(|opener| {
                 let mut facts = plain(opener);
                 change(&mut facts);
-                match decide(&facts) {
-                    Access::Own => 'o',
-                    Access::Read(_) => 'r',
-                    Access::Neither(_) => 'n',
+                match (why_not_read(&facts), why_not_own(&facts)) {
+                    (Some(_), _) => 'n',
+                    (None, Some(_)) => 'r',
+                    (None, None) => 'o',
                 }
             });
             assert_eq!(String::from_iter(access), expected, "row {row}");

@@ -1,39 +1,42 @@
-//! Keeps the record and the sign of a directory right while a node of this process runs in it.
+//! Starts a node in a directory of this machine: with what the directory declares, and with the time since its last stop.
 //!
-//! It has a thread of its own, so that a program which blocks its runtime still answers other views.
+//! Not here: keeping the record and the sign of the directory right while the node runs (`keeper`).
 
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, Weak};
+mod keeper;
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use concord_core::ids::Millis;
 use concord_core::request::Request;
-use concord_core::{Command, Machine as _, Store, Txn};
-use concord_raft::ports::Disk;
+use concord_core::{Command, Store, Txn};
+use concord_raft::os::OsClock;
+use concord_raft::ports::{Clock as _, Disk};
 use concord_raft::{Node, ReadConsistency, StopReason, StorageError};
 use futures::future::{BoxFuture, FutureExt as _};
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use self::keeper::Keeper;
+pub(super) use self::keeper::usage_of;
 use super::fence::{Fence, FencedDisk};
 use super::locks::GuestLock;
-use super::needs::Needs;
-use super::presence::{self, Finding, LOOK_INTERVAL, Presence};
-use super::record::{self, Found, Record, Usage};
-use crate::configuration::config::{Config, Role};
+use super::record::{self, Found};
+use super::server::{self, ServerRecord};
+use super::{LastOwner, Opener, Survey, presence, unused};
+use crate::configuration::config::Config;
 use crate::lifecycle::compose::{open_with, own_thread};
-use crate::lifecycle::local::{LocalNode, WeakNode};
-use crate::lifecycle::open_error::OpenError;
+use crate::lifecycle::local::LocalNode;
+use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
 use crate::memory::files::FilesInMemory;
 use crate::surroundings::{Surroundings, System};
 
-/// The thread compares the record with the store at every this many looks.
-const LOOKS_PER_REFRESH: u32 = 4;
-/// The size of the store is recorded again when it has changed by this many bytes, and by a sixteenth.
-const SIZE_STEP_BYTES: u64 = 1 << 20;
-const STACK_BYTES: usize = 256 << 10;
 /// How long a start waits for the entry that ends the leases of dead processes.
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a start after a kill works off what is overdue, before it serves its first client.
+const OVERDUE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Opens a node on this machine.
 #[inline(never)]
@@ -46,68 +49,110 @@ pub fn open(mut config: Config) -> BoxFuture<'static, Result<LocalNode, OpenErro
     }
 }
 
-async fn start(mut config: Config) -> Result<LocalNode, OpenError> {
+async fn start(config: Config) -> Result<LocalNode, OpenError> {
     let runtime = Handle::try_current().map_err(|_| OpenError::NoRuntime)?;
     config.validate()?;
+    let was_killed = presence::read(&record::root_of(&config.data_dir)).is_some();
+    let mut config = with_declarations(config)?;
     presence::check_other_views(&config.data_dir, true).await?;
-    let root = record::root_of(&config.data_dir);
-    config.standing.counts_downtime = !may_have_holders(&config, &Found::read(&root));
+    let removed = unused::remove_for(&config).boxed().await;
+    removed.map_err(|error| name_owner(error, &config.data_dir))?;
+    note_stop(&mut config);
     let base: Arc<dyn Surroundings> = match FilesInMemory::fit(&mut config) {
         Some(around) => Arc::new(around),
         None => Arc::new(System),
     };
-    let custody = Custody(Arc::new(Keeper {
-        data_dir: record::absolute(&config.data_dir),
-        role: config.standing.role,
-        listens: listens(&config),
-        fence: Arc::new(Fence::new(config.is_on_demand)),
-        node: OnceLock::new(),
-        kept: Mutex::default(),
-        runtime,
-    }));
+    let custody = Custody(Arc::new(Keeper::new(&config, listens(&config), runtime)));
     let around = Guarded {
         base,
         keeper: Arc::downgrade(&custody.0),
         fence: Arc::clone(&custody.0.fence),
     };
     let opened = open_with(config.clone(), Arc::new(around)).await;
-    let node = opened.map_err(|error| name_command(error, &config.data_dir))?;
+    let node = opened.map_err(|error| name_owner(error, &config.data_dir))?;
     let (keeper, started) = (Arc::clone(&custody.0), node.clone());
     *node.running().after_stop.lock() = Some(Box::new(move |node| custody.end(node)));
-    if config.standing.counts_downtime && node.service().node().published().view.lease_count() > 0 {
-        // A node that serves no client appends this entry when it does.
-        drop(advance_clock(node.service().node()).await);
+    apply_time(node.service().node(), &config).await;
+    // I37: a node with a listener runs for long. Any other may be that of a script.
+    let may_be_brief = !listens(&config) && config.temporary.is_none();
+    if may_be_brief {
+        node.service()
+            .await_capacity(config.standing.keeps_capacity)
+            .await;
     }
-    if !keeper.listens && !config.standing.counts_downtime {
-        // The record must show that no earlier lease is left before this process takes one. A failure keeps the extension.
-        let deadline = Instant::now() + CLOCK_TIMEOUT;
-        drop(
-            node.service()
-                .node()
-                .read(ReadConsistency::Leader, deadline)
-                .boxed()
-                .await,
-        );
-    }
+    let has_no_client = config.standing.counts_downtime;
     // Without the runtime, the node has ended too.
     drop(tokio::task::spawn_blocking(move || keeper.begin(&started, &config)).await);
+    node.running()
+        .finishes_overdue
+        .store(may_be_brief, Ordering::Relaxed);
+    if may_be_brief && was_killed && has_no_client {
+        // This run may be killed as well, as the server in the container of a script is.
+        drop(tokio::time::timeout(OVERDUE_TIMEOUT, node.finish_overdue()).await);
+    }
     Ok(node)
 }
 
-/// Returns whether a process that holds a lease may have outlived the last owner.
-pub(super) fn may_have_holders(config: &Config, found: &Found) -> bool {
+/// Adds what the directory declares. A process that shares the directory has done that before it took the lock.
+fn with_declarations(config: Config) -> Result<Config, OpenError> {
+    if config.standing.is_surveyed {
+        return Ok(config);
+    }
+    let surveyed = Survey::of(&config, Opener::Program, LastOwner::default()).into_unshared();
+    let mut declared = surveyed.map_err(|reason| OpenError::Shared {
+        directory: config.data_dir.clone(),
+        kind: OpenErrorKind::Refused,
+        reason,
+    })?;
+    // Messages name the path as it was given.
+    declared.data_dir = config.data_dir;
+    Ok(declared)
+}
+
+/// Makes the state show the time since the last stop, before the record is written and a client gets a lease.
+async fn apply_time(node: &Node<Store>, config: &Config) {
+    let (has_leases, is_ahead) = {
+        let view = &node.published().view;
+        (view.lease_count() > 0, view.now() > OsClock.now())
+    };
+    if (config.standing.counts_downtime && has_leases) || (is_ahead && !config.is_member()) {
+        // A node that serves no client appends this entry when it does.
+        drop(advance_clock(node).await);
+    }
+    if !listens(config) && !config.standing.counts_downtime {
+        // The record must show that no earlier lease is left. A failure keeps the extension.
+        let deadline = Instant::now() + CLOCK_TIMEOUT;
+        drop(node.read(ReadConsistency::Leader, deadline).boxed().await);
+    }
+}
+
+/// Tells a node how to treat the time since the last owner has ended.
+pub(super) fn note_stop(config: &mut Config) {
+    let found = Found::read(&record::root_of(&config.data_dir));
+    config.standing.counts_downtime = !may_have_holders(config, &found);
+    let ahead_ms = found.record().and_then(|record| record.clock_ahead_ms);
+    config.standing.clock_ahead = Millis::new(ahead_ms.filter(|_| !config.is_member()).unwrap_or(0));
+}
+
+/// I36: returns whether a process that holds a lease may have outlived the last owner. Every owner asks this.
+fn may_have_holders(config: &Config, found: &Found) -> bool {
     let has_remote_holders = match found.record() {
         Some(record) => record.has_remote_holders,
         // The settings of a command say nothing about the program.
-        None => listens(config) || config.standing.role != Role::Program,
+        None => listens(config) || config.standing.opener != Opener::Program,
     };
-    let is_member = config.peers.is_some() || config.from_archive;
-    has_remote_holders || is_member || config.standing.is_takeover || GuestLock::is_held(&config.data_dir)
+    has_remote_holders
+        || config.is_member()
+        || config.standing.is_takeover
+        || GuestLock::is_held(&config.data_dir)
+        || server::has_invisible_clients(&config.data_dir)
 }
 
-/// Returns whether other machines can get leases from a node. The socket for guests is an interface too.
+/// Returns whether other machines can get leases from a node. The socket for guests is an interface too, and the only
+/// port of `concord serve` is that of its metrics.
 fn listens(config: &Config) -> bool {
-    config.interfaces.len() > usize::from(config.shared) || config.peers.is_some() || config.from_archive
+    let has_listener = config.interfaces.len() > usize::from(config.shared) && !config.is_on_demand;
+    has_listener || config.is_member()
 }
 
 /// Appends an entry without an effect of its own. What is due by its time expires.
@@ -118,20 +163,28 @@ pub(super) async fn advance_clock(node: &Node<Store>) -> Result<(), concord_raft
         .await
 }
 
-/// Says so if a command is what keeps a program from its directory.
-fn name_command(error: OpenError, data_dir: &Path) -> OpenError {
-    let is_locked = matches!(error, OpenError::Storage(StorageError::Locked { .. }));
-    match presence::read(&record::root_of(data_dir)).filter(|owner| is_locked && owner.is_command) {
-        Some(owner) => presence::in_use(
-            data_dir,
-            format!(
-                "process {} has it open, which is a command with `--dir` or a stand-in: wait for its end, or stop it. \
-                 It hands the directory over to a program with `Config::shared()` or CONCORD_SHARED=true",
-                owner.process
-            ),
-        ),
-        None => error,
+/// Says so if a command or a server is what keeps a program from its directory.
+fn name_owner(error: OpenError, data_dir: &Path) -> OpenError {
+    if !matches!(error, OpenError::Storage(StorageError::Locked { .. })) {
+        return error;
     }
+    let server = ServerRecord::running(data_dir);
+    let (process, advice) = match presence::read(&record::root_of(data_dir)) {
+        Some(owner) if server.is_some_and(|server| server.process == owner.process) => (
+            owner.process,
+            "`concord serve`: stop its clients, and run `concord serve --stop` on the directory",
+        ),
+        Some(owner) if owner.is_command => (
+            owner.process,
+            "a command with `--dir` or a stand-in: wait for its end, or stop it",
+        ),
+        Some(_) | None => return error,
+    };
+    let reason = format!(
+        "process {process} has it open, which is {advice}. It shares the directory with a program that has \
+         `Config::shared()` or CONCORD_SHARED=true"
+    );
+    presence::in_use(data_dir, reason)
 }
 
 /// The duties of a running node towards its directory. Dropping it ends them.
@@ -153,176 +206,6 @@ impl Custody {
 impl Drop for Custody {
     fn drop(&mut self) {
         self.0.end(None, !std::thread::panicking());
-    }
-}
-
-#[derive(Debug)]
-struct Keeper {
-    data_dir: PathBuf,
-    role: Role,
-    listens: bool,
-    fence: Arc<Fence>,
-    node: OnceLock<WeakNode>,
-    /// `None` before the node runs, and after its end.
-    kept: Mutex<Option<Kept>>,
-    runtime: Handle,
-}
-
-#[derive(Debug)]
-struct Kept {
-    root: PathBuf,
-    record: Record,
-    /// What the file has. `None`: nothing usable.
-    written: Option<Record>,
-    has_warned: bool,
-}
-
-impl Keeper {
-    /// Shows other views that a node runs, from the moment in which it has the lock.
-    fn take(self: &Arc<Self>) -> Result<(), String> {
-        if self.fence.presence.get().is_some() {
-            return Ok(());
-        }
-        let presence = Presence::create(&self.data_dir, self.role == Role::Command)?;
-        self.fence.presence.get_or_init(|| presence);
-        self.fence.look();
-        let (keeper, thread) = (Arc::downgrade(self), std::thread::Builder::new());
-        let thread = thread.name("concord-dir".to_owned()).stack_size(STACK_BYTES);
-        if let Err(error) = thread.spawn(move || run(&keeper)) {
-            tracing::warn!(%error, "cannot start the thread that answers other mounts of the data directory");
-        }
-        Ok(())
-    }
-
-    /// Writes the record of a node that has started. Blocks.
-    fn begin(&self, node: &LocalNode, config: &Config) {
-        let root = record::root_of(&self.data_dir);
-        let written = Found::read(&root).record().cloned();
-        let mut record = written.clone().unwrap_or_default();
-        record.has_remote_holders |= self.listens || (written.is_none() && self.role == Role::Command);
-        if self.role != Role::Command {
-            let own = Needs::of(config, node.service().backups().key_id());
-            record.program = Some(match &record.program {
-                Some(program) if self.role == Role::Guest => own.continuing(program),
-                Some(program) => {
-                    warn_of_dropped(&program.dropped_by(&own));
-                    own
-                }
-                None => own,
-            });
-            record.is_running = true;
-        }
-        self.node.get_or_init(|| node.downgrade());
-        let mut kept = self.kept.lock();
-        let kept = kept.insert(Kept {
-            root,
-            record,
-            written,
-            has_warned: false,
-        });
-        self.refresh(kept, Some(node.service().node()));
-    }
-
-    /// Writes the record if it has changed. Blocks.
-    fn refresh(&self, kept: &mut Kept, node: Option<&Node<Store>>) {
-        if let Some(node) = node {
-            if let Some(store) = usage_of(node).filter(|store| differs(*store, kept.record.store)) {
-                kept.record.store = store;
-            }
-            let has_no_lease = node
-                .read_now(ReadConsistency::Leader)
-                .is_some_and(|it| it.view.lease_count() == 0);
-            kept.record.has_remote_holders &= self.listens || !has_no_lease;
-        }
-        if let Some(needs) = kept
-            .record
-            .program
-            .as_mut()
-            .filter(|needs| needs.here(&self.data_dir).is_original)
-        {
-            needs.find_folders();
-        }
-        if kept.written.as_ref() == Some(&kept.record) {
-            return;
-        }
-        let is_own = match self.fence.look() {
-            Finding::Unchanged | Finding::Asked => true,
-            Finding::Missing => self.fence.presence.get().is_some_and(Presence::has_directory),
-            Finding::Replaced | Finding::TakenOver => false,
-        };
-        match is_own.then(|| kept.record.write(&kept.root)) {
-            Some(Ok(())) => kept.written = Some(kept.record.clone()),
-            Some(Err(error)) if !std::mem::replace(&mut kept.has_warned, true) => {
-                tracing::warn!(%error, "cannot write {}: trying again", record::NAME);
-            }
-            Some(Err(_)) | None => {}
-        }
-    }
-
-    fn end(&self, node: Option<&Node<Store>>, is_orderly: bool) {
-        if let Some(mut kept) = self.kept.lock().take() {
-            kept.record.is_running &= self.role == Role::Command || !is_orderly;
-            self.refresh(&mut kept, node);
-        }
-        if let Some(presence) = self.fence.presence.get() {
-            presence.remove();
-        }
-    }
-
-    /// Stops a node whose directory another view has taken over: its next write fails.
-    fn stop_node(&self) {
-        if let Some(node) = self.node.get().and_then(WeakNode::upgrade) {
-            let node = node.service().node().clone();
-            self.runtime
-                .spawn(async move { drop(advance_clock(&node).await) });
-        }
-    }
-}
-
-/// Answers other views and refreshes the record, until the node is dropped.
-fn run(keeper: &Weak<Keeper>) {
-    for look in (0..LOOKS_PER_REFRESH).rev().cycle() {
-        // tidy-allow(sleep): no system reports a change that another mount has made
-        std::thread::sleep(LOOK_INTERVAL);
-        let Some(keeper) = keeper.upgrade() else { return };
-        if keeper.fence.look() == Finding::TakenOver {
-            keeper.stop_node();
-        } else if look == 0 {
-            let node = keeper.node.get().and_then(WeakNode::upgrade);
-            // The last handle must not be dropped under the lock, which the end of its node takes.
-            let node = node.map(|node| node.service().node().clone());
-            if let Some(kept) = keeper.kept.lock().as_mut() {
-                keeper.refresh(kept, node.as_ref());
-            }
-        }
-    }
-}
-
-/// Returns the figures of a node, unless it has released its state.
-pub(super) fn usage_of(node: &Node<Store>) -> Option<Usage> {
-    let latest = node.published();
-    let size = latest.view.size();
-    Store::has_data(&latest.view).then(|| Usage {
-        data_bytes: size.data_bytes,
-        history_bytes: size.history_bytes,
-        members: node.status().members.len(),
-    })
-}
-
-fn differs(now: Usage, recorded: Usage) -> bool {
-    let differs = |now: u64, recorded: u64| now.abs_diff(recorded) > SIZE_STEP_BYTES.max(recorded / 16);
-    now.members != recorded.members
-        || differs(now.data_bytes, recorded.data_bytes)
-        || differs(now.history_bytes, recorded.history_bytes)
-}
-
-fn warn_of_dropped(settings: &[&str]) {
-    if !settings.is_empty() {
-        tracing::warn!(
-            "this start turns off what the last program of this data directory had: {}. If this process is not that \
-             program, open the directory with `Config::stand_in()`",
-            settings.join(", ")
-        );
     }
 }
 

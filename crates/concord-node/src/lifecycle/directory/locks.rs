@@ -1,12 +1,16 @@
-//! The lock by which living guests show themselves, and a look at a lock that does not keep it.
+//! The locks by which living processes show themselves, and a look at a lock that does not keep it.
 
-use std::fs::{File, TryLockError};
-use std::io;
-use std::path::Path;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::record::read_small;
 use crate::os;
 
-/// Each guest that can have a lease holds a shared lock on this file. The system releases it when the process ends.
+/// Each guest or client that can have a lease holds a shared lock on this file. The system releases it when the process ends.
 const GUESTS: &str = "GUESTS";
 /// How often a guest tries the lock. Only a look holds it exclusively, for a moment.
 const ATTEMPTS: usize = 1_000;
@@ -53,6 +57,51 @@ impl GuestLock {
             Err(error) => error.kind() != io::ErrorKind::NotFound,
         }
     }
+}
+
+/// A JSON file that counts only while the process that has written it is alive. Dropping it removes the file.
+#[derive(Debug)]
+pub struct HeldFile {
+    path: PathBuf,
+    locked: File,
+}
+
+impl HeldFile {
+    pub(super) fn create(path: PathBuf, content: &impl Serialize) -> io::Result<Self> {
+        let locked = write_locked(&path, content)?;
+        Ok(Self { path, locked })
+    }
+
+    pub(super) fn replace(&mut self, content: &impl Serialize) -> io::Result<()> {
+        self.locked = write_locked(&self.path, content)?;
+        Ok(())
+    }
+
+    /// Returns the content of a file whose process is alive.
+    pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
+        // A file that is being replaced can lose its lock between the opening and the look.
+        (0..2).find(|_| is_locked(path) == Some(true))?;
+        serde_json::from_slice(&read_small(path).ok()?).ok()
+    }
+}
+
+impl Drop for HeldFile {
+    fn drop(&mut self) {
+        // Without its lock, a file that stays means nothing.
+        drop(fs::remove_file(&self.path));
+    }
+}
+
+fn write_locked(path: &Path, content: &impl Serialize) -> io::Result<File> {
+    let temporary = path.with_extension("tmp");
+    // An interrupted write may have left it.
+    drop(fs::remove_file(&temporary));
+    let written = os::create_readable(&temporary).and_then(|mut file| {
+        file.write_all(&serde_json::to_vec(content)?)?;
+        file.lock()?;
+        fs::rename(&temporary, path).map(|()| file)
+    });
+    written.inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
 /// Returns whether a process holds the exclusive lock of a file. `None` if this process cannot find that out. It works

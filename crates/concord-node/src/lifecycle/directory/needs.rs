@@ -4,6 +4,7 @@
 
 mod audit;
 mod backup;
+mod location;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,8 +16,9 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::audit::AuditNeeds;
 pub(super) use self::backup::BackupNeeds;
+use super::copy::of_original;
 use super::record::{absolute, root_of};
-use crate::backups::location;
+use crate::backups::location::DIRECTORY as BACKUPS;
 use crate::configuration::config::{AuthMode, Config};
 use crate::memory::files::FilesInMemory;
 use crate::os;
@@ -35,6 +37,12 @@ pub(super) struct Needs {
     /// Whether the program is `concord serve`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_on_demand: bool,
+    /// Whether the settings are a declaration. Release 0.7 does not record this: see [`Needs::declares`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_declared: bool,
+    /// Whether a stand-in has created the store, and no program has run since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_stand_in: bool,
     pub(super) has_peers: bool,
     pub(super) from_archive: bool,
     pub(super) requires_tokens: bool,
@@ -76,7 +84,9 @@ impl Needs {
             user: os::user(),
             files_user: os::user_of(&root_of(&data_dir).join(super::presence::NAME)),
             is_shared: config.shared,
-            is_on_demand: config.is_on_demand,
+            is_on_demand: config.is_on_demand || (config.is_of_file() && !config.is_member()),
+            is_declared: config.standing.has_own_declaration,
+            is_stand_in: config.stands_in,
             has_peers: config.peers.is_some(),
             from_archive: config.from_archive,
             requires_tokens: config.auth == AuthMode::On,
@@ -89,9 +99,43 @@ impl Needs {
                 .as_ref()
                 .map(|audit| AuditNeeds::of(audit, &data_dir)),
             backup: BackupNeeds::of(&config.backup, key_id, &data_dir),
-            unused_audit_bytes: config.audit.is_none().then(|| audit_bytes(&data_dir)),
-            unused_archive_bytes: (!config.has_archive()).then(|| archive_bytes(&data_dir)),
+            unused_audit_bytes: None,
+            unused_archive_bytes: None,
         }
+    }
+
+    /// Notes the size of the folders that these settings leave unused.
+    pub(super) fn measure_unused(&mut self, data_dir: &Path) {
+        let has_archive = self.backup.continuous || self.from_archive;
+        self.unused_audit_bytes = self.audit.is_none().then(|| audit_bytes(data_dir));
+        self.unused_archive_bytes = (!has_archive).then(|| archive_bytes(data_dir));
+    }
+
+    /// Returns the needs of a process that runs no node.
+    pub(super) fn without_node(config: &Config) -> Self {
+        let backup = &config.backup;
+        // A pipe can be read only once.
+        let is_readable = backup
+            .encryption_key_file
+            .as_ref()
+            .is_none_or(|file| file.is_file());
+        let keys = is_readable.then(|| backup.encryption_keys().ok()).flatten();
+        let key_id = keys.and_then(|keys| keys.ids().first().map(ToString::to_string));
+        Self {
+            files_user: None,
+            ..Self::of(config, key_id)
+        }
+    }
+
+    /// Returns whether a start with defaults must continue these settings.
+    pub(super) fn declares(&self) -> bool {
+        let is_member = self.has_peers || self.from_archive;
+        self.is_declared || is_member || self.audit.is_some() || self.backup != BackupNeeds::default()
+    }
+
+    /// Returns whether only the server or a stand-in has been the program of this store.
+    pub(super) const fn is_of_script(&self) -> bool {
+        (self.is_on_demand || self.is_stand_in) && !self.has_peers && !self.from_archive
     }
 
     /// Returns whether a program that records nothing has written an audit log or an archive since.
@@ -104,22 +148,17 @@ impl Needs {
     }
 
     /// Returns these needs of a guest that has taken over, with what only a start of the program changes.
-    pub(super) fn continuing(mut self, program: &Self) -> Self {
-        self.memory_bytes = program.memory_bytes;
-        self.is_on_demand &= program.is_on_demand;
+    pub(super) fn continuing(mut self, program: &Self, data_dir: &Path) -> Self {
+        self.memory_bytes = program.memory_bytes.or(self.memory_bytes);
+        // I34: only a process with a declaration of its own becomes the program.
+        self.is_on_demand = program.is_on_demand && (self.is_on_demand || !self.is_declared);
+        self.is_stand_in = program.is_stand_in && !self.is_declared;
+        self.is_declared |= program.is_declared;
         self.requires_tokens |= program.requires_tokens;
+        self.audit = self.audit.or_else(|| program.audit.clone());
         self.backup.continue_from(&program.backup);
+        self.keep_original(program, data_dir);
         self
-    }
-
-    /// Looks again for the folders that did not exist at the start.
-    pub(super) fn find_folders(&mut self) {
-        let backups = self.backup.dir.as_mut();
-        for folder in self.audit.iter_mut().map(|audit| &mut audit.dir).chain(backups) {
-            if Path::new(&folder.path).is_absolute() && folder.inode.is_none() {
-                folder.inode = os::inode_of(Path::new(&folder.path));
-            }
-        }
     }
 
     pub(super) fn here<'a>(&self, data_dir: &'a Path) -> Here<'a> {
@@ -133,6 +172,10 @@ impl Needs {
     pub(super) fn dropped_by(&self, next: &Self) -> Vec<&'static str> {
         let settings = [
             ("the audit log", self.audit.is_some() && next.audit.is_none()),
+            (
+                "scheduled backups",
+                self.backup.interval_ms.is_some() && next.backup.interval_ms.is_none(),
+            ),
             ("the archive", self.backup.continuous && !next.backup.continuous),
             (
                 "the encryption of backups",
@@ -142,6 +185,18 @@ impl Needs {
         let dropped = settings.into_iter().filter(|(_, is_dropped)| *is_dropped);
         dropped.map(|(name, _)| name).collect()
     }
+
+    /// Returns the safeguards of these needs that a node with the needs `owner` does not provide.
+    pub(super) fn lacked_by(&self, owner: &Self) -> Vec<&'static str> {
+        let mut lacked = self.dropped_by(owner);
+        if self.backup.is_regular()
+            && owner.backup.is_regular()
+            && !self.backup.has_location_of(&owner.backup)
+        {
+            lacked.push("another location of the backups");
+        }
+        lacked
+    }
 }
 
 fn audit_bytes(data_dir: &Path) -> u64 {
@@ -149,7 +204,7 @@ fn audit_bytes(data_dir: &Path) -> u64 {
 }
 
 fn archive_bytes(data_dir: &Path) -> u64 {
-    let entries = fs::read_dir(data_dir.join(location::DIRECTORY))
+    let entries = fs::read_dir(data_dir.join(BACKUPS))
         .into_iter()
         .flatten()
         .flatten();
@@ -213,10 +268,7 @@ impl Folder {
             None => path.parent().is_some_and(Path::is_dir),
         };
         match (here.is_original, is_same) {
-            (false, _) => Err(format!(
-                "this directory is a copy, and {setting} ({}) belongs to the original: give the copy its own",
-                self.path
-            )),
+            (false, _) => Err(of_original(&format!("{setting} ({})", self.path))),
             (true, false) => Err(format!(
                 "{setting} ({}) is missing here, or is another folder than the program sees: run this process where the \
                  program runs",

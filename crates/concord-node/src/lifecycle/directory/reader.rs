@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use concord_core::ids::Millis;
 use concord_input::path::FileId;
 use concord_raft::ReadConsistency;
 use concord_raft::limits::LOG_SEGMENT_BYTES_MIN;
@@ -14,16 +15,17 @@ use concord_raft::os::{OsClock, OsDisk};
 use concord_raft::ports::{Clock as _, Disk};
 use tokio::time::Instant;
 
-use super::custody::{advance_clock, may_have_holders, usage_of};
+use super::applied::Applied;
+use super::custody::{advance_clock, note_stop, usage_of};
 use super::overlay::OverlayDisk;
-use super::presence;
-use super::record::{Found, root_of};
+use super::record::root_of;
 use super::survey::Survey;
-use crate::configuration::config::Role;
+use super::{Opener, presence};
 use crate::error::Error;
 use crate::lifecycle::compose::open_with;
 use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
+use crate::observability::inquiry::health::StoppedFiles;
 use crate::surroundings::Surroundings;
 
 /// Which state a reader shows.
@@ -91,17 +93,18 @@ impl Survey {
     /// Those of a start.
     pub async fn read(&mut self, time: Time, memory_bytes: Option<u64>) -> Result<LocalNode, OpenError> {
         let mut config = self.config.clone();
-        config.standing.counts_downtime =
-            !may_have_holders(&config, &Found::read(&root_of(&config.data_dir)));
-        config.standing.role = Role::Reader;
+        note_stop(&mut config);
+        config.standing.only_reads = true;
         config.memory_bytes = memory_bytes;
         config.log.segment_bytes = LOG_SEGMENT_BYTES_MIN;
         let around = InMemory(Arc::new(OverlayDisk::new(Arc::new(OsDisk))));
+        let (applied, ahead) = (Applied::new(&config, None), config.standing.clock_ahead);
         let node = open_with(config, Arc::new(around)).await?;
+        node.running().applied.get_or_init(|| applied);
         if let Some(store) = usage_of(node.service().node()) {
             self.learn(store);
         }
-        if let Err(error) = self.catch_up(&node, time).await {
+        if let Err(error) = self.catch_up(&node, time, ahead).await {
             drop(node.shutdown().await);
             return Err(OpenError::Shared {
                 directory: self.config.data_dir.clone(),
@@ -109,16 +112,23 @@ impl Survey {
                 reason: error.message().to_owned(),
             });
         }
+        if self.config.standing.opener == Opener::Health && self.member_by().is_none() {
+            let files = StoppedFiles::read(&node, self.archive_gap()).await;
+            node.running().stopped_files.get_or_init(|| files);
+        }
         Ok(node)
     }
 
     /// Applies the entries that the last owner has not marked as committed, and lets time pass.
-    async fn catch_up(&self, node: &LocalNode, time: Time) -> Result<(), Error> {
+    async fn catch_up(&self, node: &LocalNode, time: Time, ahead: Millis) -> Result<(), Error> {
         let raft = node.service().node();
         if raft.status().members.len() > 1 {
             return Ok(());
         }
-        let (now, deadline) = (OsClock.now(), Instant::now() + self.config.request_timeout);
+        let (now, deadline) = (
+            OsClock.now().plus(ahead),
+            Instant::now() + self.config.request_timeout,
+        );
         // A node that serves no client says why at the first call, and may still give a backup.
         let Ok(mut latest) = raft.read(ReadConsistency::Leader, deadline).await else {
             return Ok(());

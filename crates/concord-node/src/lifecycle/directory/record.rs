@@ -10,7 +10,7 @@ use concord_raft::ports::Disk as _;
 use serde::{Deserialize, Serialize};
 
 use super::needs::Needs;
-use super::presence;
+use super::{presence, server};
 use crate::os;
 
 pub(super) const NAME: &str = "program.json";
@@ -28,6 +28,12 @@ pub(super) struct Record {
     /// Whether a lease may belong to a client of a listener, or to another node.
     pub(super) has_remote_holders: bool,
     pub(super) store: Usage,
+    /// Whether a client has written to the store that a script has created.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_used: bool,
+    /// How far the replicated clock is ahead of the wall clock, if that is over a second.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) clock_ahead_ms: Option<u64>,
 }
 
 /// The figures of a store.
@@ -97,21 +103,26 @@ impl Found {
 impl Record {
     /// Replaces the file, atomically and durably.
     pub(super) fn write(&self, root: &Path) -> io::Result<()> {
-        let (path, temporary) = (root.join(NAME), root.join(format!("{NAME}.tmp")));
         let stored = Stored {
             format: FORMAT,
             record: self,
         };
-        // An interrupted write may have left it.
-        drop(fs::remove_file(&temporary));
-        let written = os::create_readable(&temporary).and_then(|mut file| {
-            file.write_all(&serde_json::to_vec(&stored)?)?;
-            file.sync_data()
-        });
-        written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-        fs::rename(&temporary, path)?;
-        OsDisk.sync_dir(root)
+        replace_file(root, NAME, &serde_json::to_vec(&stored)?)
     }
+}
+
+/// Replaces a file without secrets, atomically and durably.
+pub(super) fn replace_file(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let temporary = folder.join(format!("{name}.tmp"));
+    // An interrupted write may have left it.
+    drop(fs::remove_file(&temporary));
+    let written = os::create_readable(&temporary).and_then(|mut file| {
+        file.write_all(bytes)?;
+        file.sync_data()
+    });
+    written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+    fs::rename(&temporary, folder.join(name))?;
+    OsDisk.sync_dir(folder)
 }
 
 /// Returns the absolute path of the folder with the files of the node.
@@ -143,6 +154,8 @@ pub enum ProgramState {
     OutOfSight,
     /// It does not run, and has left no usable record of its end.
     Unknown,
+    /// It is the server, which does not run. The next client starts it, so it does not matter how it has ended.
+    OnDemand,
 }
 
 /// Returns the state of the program. `has_owner` says that another process has greeted the caller.
@@ -151,9 +164,11 @@ pub fn program_state(data_dir: &Path, has_owner: bool) -> ProgramState {
     let is_command = presence::read(&root).map(|owner| owner.is_command);
     let found = Found::read(&root);
     let is_running = found.record().is_some_and(|record| record.is_running);
+    let is_on_demand = found.needs().is_some_and(|needs| needs.is_on_demand);
     match (has_owner, is_command) {
         (true, None | Some(false)) => ProgramState::Running,
         (false, Some(false)) if presence::is_out_of_sight(&root) => ProgramState::OutOfSight,
+        _ if is_on_demand && !server::is_service(data_dir) => ProgramState::OnDemand,
         (false, Some(false)) => ProgramState::Crashed,
         _ if is_running => ProgramState::Crashed,
         _ if found.needs().is_some() => ProgramState::Stopped,
@@ -206,6 +221,19 @@ mod tests {
         assert_eq!(
             fs::read(root.path().join(NAME)).unwrap(),
             FORMAT_1.trim_ascii_end()
+        );
+    }
+
+    #[test]
+    fn the_record_that_the_server_of_release_0_7_has_written_is_read_and_written_alike() {
+        let released = include_bytes!("testdata/program-0.7.0-serve.json");
+        let found = Found::parse(released);
+        assert!(found.needs().unwrap().is_of_script() && found.needs().unwrap().declares());
+        let root = tempfile::tempdir().unwrap();
+        found.record().unwrap().write(root.path()).unwrap();
+        assert_eq!(
+            fs::read(root.path().join(NAME)).unwrap(),
+            released.trim_ascii_end()
         );
     }
 

@@ -1,6 +1,10 @@
-//! Looks at a directory for a process that may stand in for its program, and changes nothing.
+//! Looks at a directory for a process that wants to open it, and changes nothing.
 //!
 //! It collects the facts for the decision (`access`), and the settings with which the process would run the node.
+
+mod settings;
+mod users;
+mod way;
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -8,17 +12,16 @@ use std::{fs, io};
 use concord_raft::offline::overview;
 use concord_raft::os::OsDisk;
 
-use super::access::{self, Access, Facts, LastOwner, Opener, Refusal};
-use super::needs::{ARCHIVE_FOLDER, AuditNeeds, Needs, memory_of};
+use super::access::{self, Facts, LastOwner, Refusal};
+use super::declared::{Declarations, has_file};
+use super::needs::{AuditNeeds, memory_of};
 use super::record::{self, Found, Usage};
-use crate::backups::location;
-use crate::configuration::config::{AuthMode, BackupConfig, Config, Role};
+use super::{Opener, copy, unused};
+use crate::configuration::config::Config;
 use crate::os;
 
 const FROM_ARCHIVE: &str = "cluster.from_archive";
 const PEERS: &str = "peers";
-/// How a refusal continues if only a folder shows what the program needs.
-const UNRECORDED: &str = "and its last program has recorded no settings: start the program with this release";
 
 /// What a process has found in a directory.
 #[derive(Clone, Debug)]
@@ -27,6 +30,7 @@ pub struct Survey {
     /// The settings with which this process would own the directory.
     pub(super) config: Config,
     found: Found,
+    declared: Declarations,
     has_store: bool,
 }
 
@@ -35,30 +39,40 @@ impl Survey {
     pub fn of(config: &Config, opener: Opener, last_owner: LastOwner) -> Self {
         let data_dir = record::absolute(&config.data_dir);
         let root = record::root_of(&data_dir);
-        let (mut found, identity) = (Found::read(&root), root.join("identity"));
-        if let Found::Intact(record) = &mut found {
+        let mut found = Found::read(&root);
+        // Commands also write the audit log and the archive that `concord.toml` declares.
+        if let Found::Intact(record) = &mut found
+            && !has_file(&data_dir)
+        {
             record.program.take_if(|needs| needs.is_outdated(&data_dir));
         }
+        let declared = Declarations::of(&data_dir, &found, config.settings_file.as_deref());
         // A start names any other damage of the identity.
         let overview = overview(&data_dir, &OsDisk).ok();
+        let has_store = overview.is_none_or(|it| it.has_store);
         let follows_record = overview.is_some_and(|it| it.follows_record);
         let is_denied = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
+        let keeps_store = has_store && unused::foreign_to(config, &found).is_none();
         let facts = Facts {
             opener,
             last_owner,
-            node_id: config.node_id.map(|id| id.get()),
-            has_cluster_settings: config.peers.is_some() || config.from_archive,
+            node_id: config.node_id.map(|id| id.get()).filter(|_| keeps_store),
+            has_cluster_settings: config.is_member(),
             member_by: member_by(opener, &found, last_owner, follows_record),
             record_damage: match &found {
                 Found::Unusable(damage) => Some(damage.clone()),
                 Found::Absent | Found::Intact(_) => None,
             },
-            unreadable: fs::File::open(&identity)
+            unreadable: fs::File::open(root.join("identity"))
                 .err()
                 .filter(is_denied)
                 .map(|it| it.to_string()),
             unwritable: os::check_writable(&data_dir).err().map(|it| it.to_string()),
-            is_other_user: is_other_user(opener, found.needs(), &root),
+            other_user: users::other_user(opener, config.is_on_demand, found.needs(), &root),
+            is_on_demand: config.is_on_demand,
+            conflict: (!opener.is_command() || config.is_on_demand)
+                .then(|| conflict(config, &found, &declared))
+                .flatten(),
             store: found.record().map(|record| record.store).unwrap_or_default(),
             memory_bytes: memory_of(config),
             program_memory_bytes: found.needs().and_then(|needs| needs.memory_bytes),
@@ -69,116 +83,17 @@ impl Survey {
             facts,
             config: config.clone(),
             found,
-            has_store: overview.is_none_or(|it| it.has_store),
+            declared,
+            has_store,
         };
         survey.config.data_dir = data_dir;
-        if opener != Opener::Program {
-            survey.stand_in(config);
-        }
+        survey.choose_settings(config);
         survey
     }
 
-    /// Gives the settings of the program to this process. `own` are those with which it has come.
-    fn stand_in(&mut self, own: &Config) {
-        if self.facts.opener == Opener::Command {
-            let mut config = Config::at(&self.config.data_dir).shared();
-            config.request_timeout = own.request_timeout;
-            config.own_thread = own.own_thread;
-            config.is_on_demand = own.is_on_demand;
-            config.memory_bytes = own.memory_bytes;
-            config.temporary.clone_from(&own.temporary);
-            config.allow_new_cluster = false;
-            config.replace_damaged = false;
-            config.keeps_machine_version = true;
-            self.config = config;
-        }
-        self.config.standing.role = match self.facts.opener {
-            Opener::Command => Role::Command,
-            // Without a record, nothing says that the settings of a guest are not those of the program.
-            Opener::Guest if self.found.needs().is_some() => Role::Guest,
-            Opener::Guest | Opener::Program => Role::Program,
-        };
-        self.config.standing.is_takeover = self.facts.opener == Opener::Guest;
-        match self.found.needs().cloned() {
-            Some(needs) => self.follow_record(&needs, own),
-            None if self.facts.opener == Opener::Guest && matches!(self.found, Found::Unusable(_)) => {}
-            None => self.follow_folders(own),
-        }
-    }
-
-    fn follow_record(&mut self, needs: &Needs, own: &Config) {
-        let (config, is_command) = (&mut self.config, self.facts.opener == Opener::Command);
-        let data_dir = config.data_dir.clone();
-        let here = needs.here(&data_dir);
-        // A larger process must accept no request that the program could not replay.
-        if needs.memory_bytes.is_some() && self.facts.memory_bytes > needs.memory_bytes {
-            config.memory_bytes = needs.memory_bytes.max(Some(crate::limits::MEMORY_BYTES_MIN));
-        }
-        if needs.files_in_memory {
-            config.files_in_memory.get_or_insert(true);
-        }
-        if is_command {
-            config.value_bytes_max = needs.value_bytes_max;
-            config.log.segment_bytes = needs.segment_bytes;
-            config.auth = if needs.requires_tokens {
-                AuthMode::On
-            } else {
-                AuthMode::Off
-            };
-        }
-        if let Some(audit) = &needs.audit {
-            let continued = match config.audit.clone() {
-                Some(of_guest) => audit.complete(of_guest, here),
-                None => audit.reach(own.audit.as_ref(), here),
-            };
-            match continued {
-                Ok(audit) => config.audit = Some(audit),
-                Err(gap) => self.facts.audit_gap = Some(gap),
-            }
-        }
-        config.standing.key_id.clone_from(&needs.backup.key_id);
-        match needs.backup.complete(config.backup.clone(), &own.backup, here) {
-            Ok(backup) => config.backup = backup,
-            Err(gap) => {
-                let has_schedule = needs.backup.interval_ms.is_some() || config.backup.interval.is_some();
-                let is_needed =
-                    needs.backup.continuous || config.has_archive() || (has_schedule && !is_command);
-                self.facts.archive_gap = is_needed.then(|| gap.clone());
-                config.standing.backups_gap = Some(gap);
-            }
-        }
-        if is_command {
-            // The next start of the program makes a backup that is overdue.
-            config.backup.interval = None;
-            (config.backup.keep_count, config.backup.keep_days) = (None, None);
-            config.backup.continuous |= needs.from_archive && config.standing.backups_gap.is_none();
-        }
-    }
-
-    /// Follows what the folders of the directory show.
-    fn follow_folders(&mut self, own: &Config) {
-        let config = &mut self.config;
-        let backups = names_in(&config.data_dir.join(location::DIRECTORY));
-        let has_audit = !names_in(&config.data_dir.join(AuditNeeds::DEFAULT_DIR)).is_empty();
-        if has_audit && config.audit.is_none() {
-            self.facts.audit_gap = Some(format!("it has an audit log (audit.enabled), {UNRECORDED}"));
-        }
-        if backups.iter().any(|name| name.starts_with(ARCHIVE_FOLDER)) && !config.has_archive() {
-            self.facts.archive_gap = Some(format!("it has an archive (backup.continuous), {UNRECORDED}"));
-            // For a reader.
-            config.backup.continuous = true;
-        }
-        // A key would mark a plain folder as encrypted, and a program without it could no longer write there.
-        if self.facts.opener == Opener::Command && backups.iter().any(|name| name == "encrypted.marker") {
-            config.backup = BackupConfig {
-                continuous: config.backup.continuous,
-                encryption_key_file: own.backup.encryption_key_file.clone(),
-                encryption_key: own.backup.encryption_key.clone(),
-                ..BackupConfig::default()
-            };
-        }
-        // The program may have an archive elsewhere.
-        config.standing.keeps_log = self.facts.opener == Opener::Command;
+    /// Returns the settings of a program that does not share its directory, or why it may not use its own.
+    pub(super) fn into_unshared(self) -> Result<Config, String> {
+        self.facts.conflict.map_or(Ok(self.config), Err)
     }
 
     /// Returns whether the directory has a store.
@@ -192,10 +107,7 @@ impl Survey {
     ///
     /// Why it may not.
     pub fn to_own(&self) -> Result<&Config, Refusal> {
-        match access::decide(&self.facts) {
-            Access::Own => Ok(&self.config),
-            Access::Read(refusal) | Access::Neither(refusal) => Err(refusal),
-        }
+        access::why_not_own(&self.facts).map_or(Ok(&self.config), Err)
     }
 
     /// Checks that this process may read the store.
@@ -204,10 +116,7 @@ impl Survey {
     ///
     /// Why it may not.
     pub fn check_read(&self) -> Result<(), Refusal> {
-        match access::decide(&self.facts) {
-            Access::Own | Access::Read(_) => Ok(()),
-            Access::Neither(refusal) => Err(refusal),
-        }
+        access::why_not_read(&self.facts).map_or(Ok(()), Err)
     }
 
     /// Returns the setting by which other nodes may have newer data.
@@ -240,6 +149,18 @@ impl Survey {
         self.found.needs().is_some()
     }
 
+    /// Returns whether a program or `concord.toml` says where the backups are.
+    pub fn knows_settings(&self) -> bool {
+        self.declared.first().is_some()
+    }
+
+    /// Returns whether an owner has recorded what the present `concord.toml` declares, as far as this process can see.
+    pub fn knows_settings_file(&self) -> bool {
+        let present = super::settings_id(&self.config.data_dir);
+        let recorded = self.declared.file.as_ref();
+        recorded.is_some_and(|file| present.is_none_or(|id| id == file.id))
+    }
+
     /// Returns whether the program is `concord serve`. `None` if no program is recorded.
     pub fn is_on_demand(&self) -> Option<bool> {
         self.found.needs().map(|needs| needs.is_on_demand)
@@ -257,22 +178,29 @@ impl Survey {
 
     /// Returns whether the program has an audit log, and whether that records reads.
     pub fn audit(&self) -> Option<bool> {
-        match self.found.needs() {
-            Some(needs) => needs.audit.as_ref().map(|audit| audit.log_reads),
-            None => self.facts.audit_gap.is_some().then_some(false),
+        match self.knows_settings() {
+            true => self.audit_needs().map(|audit| audit.log_reads),
+            false => self.facts.audit_gap.is_some().then_some(false),
         }
+    }
+
+    fn audit_needs(&self) -> Option<&AuditNeeds> {
+        self.declared.named().find_map(|(_, needs)| needs.audit.as_ref())
     }
 
     /// Returns the folder of the audit log.
     pub fn audit_dir(&self) -> PathBuf {
-        let audit = self.found.needs().and_then(|needs| needs.audit.as_ref());
-        let dir = audit.map_or(AuditNeeds::DEFAULT_DIR, |audit| &audit.dir.path);
+        let dir = self
+            .audit_needs()
+            .map_or(AuditNeeds::DEFAULT_DIR, |audit| &audit.dir.path);
         self.config.data_dir.join(dir)
     }
 
     /// Returns the bucket of the program.
     pub fn bucket_url(&self) -> Option<&str> {
-        self.found.needs()?.backup.bucket_url()
+        self.declared
+            .named()
+            .find_map(|(_, needs)| needs.backup.bucket_url())
     }
 
     /// Returns why this process cannot read the archive of the program.
@@ -305,20 +233,11 @@ fn member_by(
     }
 }
 
-/// Returns whether the program could not use the files that this process creates: they are private to their user.
-fn is_other_user(opener: Opener, needs: Option<&Needs>, root: &Path) -> bool {
-    let identity = root.join("identity");
-    let Some(user) = os::user() else { return false };
-    let is_forbidden =
-        os::check_writable(&identity).is_err_and(|it| it.kind() == io::ErrorKind::PermissionDenied);
-    // On a mount that forces an owner, the files of every user have that one.
-    let is_forced = needs.is_some_and(|needs| needs.user == Some(user) && needs.files_user != needs.user);
-    let file = needs.map_or(identity, |_| root.join(record::NAME));
-    let is_foreign = !is_forced && os::user_of(&file).is_some_and(|owner| owner != user);
-    // A platform may give each start of a program another user, with the same group.
-    is_forbidden || (is_foreign && (opener != Opener::Program || user == 0))
-}
-
-fn names_in(folder: &Path) -> Vec<String> {
-    concord_raft::ports::Disk::list(&OsDisk, folder).unwrap_or_default()
+/// I34: returns why the declaration of a process cannot apply here. Only a read shows that a script's store is unused.
+fn conflict(config: &Config, found: &Found, declared: &Declarations) -> Option<String> {
+    let is_used = found.record().is_some_and(|record| record.is_used);
+    let setting = unused::foreign_to(config, found).filter(|_| is_used);
+    setting
+        .map(unused::refusal)
+        .or_else(|| copy::conflict(config, found, declared))
 }

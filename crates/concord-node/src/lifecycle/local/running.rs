@@ -76,6 +76,12 @@ pub struct Running {
     pub(crate) temporary: Option<Arc<Temporary>>,
     /// Records the end of the node in its directory. Empty if the node does not write the files of this machine.
     pub(crate) after_stop: Mutex<Option<AfterStop>>,
+    /// Whether the stop first finishes overdue work.
+    pub(crate) finishes_overdue: AtomicBool,
+    /// The settings with which the node runs in a directory of this machine.
+    pub(crate) applied: OnceLock<crate::lifecycle::directory::Applied>,
+    /// What a node that only reads has found out for the health check.
+    pub(crate) stopped_files: OnceLock<crate::observability::inquiry::health::StoppedFiles>,
 }
 
 impl fmt::Debug for Running {
@@ -123,6 +129,9 @@ impl Running {
             stopped: OnceCell::new(),
             temporary,
             after_stop: Mutex::new(None),
+            finishes_overdue: AtomicBool::new(false),
+            applied: OnceLock::new(),
+            stopped_files: OnceLock::new(),
         }
     }
 

@@ -3,6 +3,7 @@
 mod backups;
 mod checks;
 mod clock;
+mod directory;
 mod encryption;
 mod epoch;
 mod queues;
@@ -33,6 +34,7 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 pub(super) use self::checks::is_older;
+pub(crate) use self::directory::StoppedFiles;
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
 pub(super) use self::routine::spawn;
@@ -266,7 +268,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         cluster.members.push((member, answers.vitals));
     }
     cluster.queues = queues::look(node, &cluster).await;
-    let findings = cluster.findings();
+    let findings = directory::complete(node, cluster.findings()).await;
     let health = Health {
         level: findings
             .iter()

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use concord_audit::{Audited, Facts};
 use concord_auth::{Action, Permissions, Place, Request};
+use concord_core::facts::Space;
 use concord_core::ids::NodeId;
 use concord_core::limits::STORE_BYTES_MIN;
 use concord_core::memory::{MemoryPlan, node_memory_bytes};
@@ -23,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::observe::Kind;
 use super::{FRESH, Service, ServiceConfig};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::limits::REQUEST_TIMEOUT;
 use crate::memory::budget::{Budget, OldView};
 use crate::observability::metrics::Operation;
@@ -33,6 +34,8 @@ use crate::surroundings::Surroundings;
 const MIB: u64 = 1 << 20;
 /// How often a node compares the reported capacities with the voters.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long a start waits until the state has the capacity of its only member.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The shortest pause between two looks.
 const PAUSE: Duration = Duration::from_millis(5);
 /// The shortest pause between two looks at the size of the history.
@@ -50,6 +53,7 @@ pub(crate) fn budget_of(node: &Node<Store>, config: &ServiceConfig) -> Budget {
     let views = node.views();
     let store_bytes = move || views.peek(|latest| Store::size_of(&latest.view)).unwrap_or(0);
     let budget = Budget::new(None, store_bytes);
+    budget.set_guarded(config.guards_memory);
     // Before the node can be ready: one that is too small for a vote is not.
     measure(node, &budget, &*config.surroundings, config.memory_bytes);
     budget
@@ -77,7 +81,7 @@ pub(super) fn report(
             biased;
             _ = stopped.wait_for(Option::is_some) => {}
             () = keep_reporting(&node, &budget, &*around, stated, keeps_capacity) => {}
-            () = keep_history_small(&node) => {}
+            () = keep_history_small(&node, &budget) => {}
             () = count_old_views(&node, &budget) => {}
         }
     }
@@ -98,12 +102,16 @@ async fn count_old_views(node: &Node<Store>, budget: &Budget) {
 ///
 /// Apply lets history fill the whole limit. A store with little data could then be neither restored nor replayed. The
 /// leader compacts, and so does the voter that sets the limit, because the leader may run an older release.
-async fn keep_history_small(node: &Node<Store>) {
-    let mut views = node.views();
+async fn keep_history_small(node: &Node<Store>, budget: &Budget) {
+    let (mut views, own) = (node.views(), node.status().node_id);
     loop {
         let due = views.peek(|latest| {
             let size = latest.view.size();
-            let (voter, limit) = size.limited_by.zip(size.limit_bytes)?;
+            let guarded = budget
+                .guarded_capacity()
+                .filter(|bytes| size.limit_bytes > Some(*bytes));
+            let of_voter = size.limited_by.zip(size.limit_bytes);
+            let (voter, limit) = guarded.map(|bytes| (own, bytes)).or(of_voter)?;
             let copyable = Some(MemoryPlan::copyable_of(limit)).filter(|bytes| *bytes < limit)?;
             Some((voter, latest.view.compaction_within(copyable)?))
         });
@@ -133,6 +141,7 @@ async fn keep_reporting(
     keeps_capacity: bool,
 ) {
     let (mut views, mut measured, mut level) = (node.views(), Instant::now(), Level::Low);
+    let mut kept = None;
     loop {
         if measured.elapsed() >= MEASURE_EVERY {
             measure(node, budget, around, stated);
@@ -144,11 +153,11 @@ async fn keep_reporting(
             let view = &views.load().view;
             level = level.log_change(view);
             let is_supported = view.version().version >= MachineVersion::FOURTH;
-            // I30: a stand-in reports its own capacity only if the program has reported none.
-            let kept = view
-                .capacities()
-                .find(|(id, _)| keeps_capacity && *id == status.node_id);
-            let capacity = kept.map(|(_, bytes)| bytes).or(budget.capacity());
+            // I30, I35: a stand-in or a server reports its own capacity only if the store has none.
+            kept = recorded_capacity(view, &status)
+                .or(kept)
+                .filter(|_| keeps_capacity);
+            let capacity = kept.or(budget.capacity());
             (
                 is_supported,
                 is_supported
@@ -168,6 +177,8 @@ async fn keep_reporting(
                 );
                 false
             }
+            // Without a leader, no correction is possible yet.
+            None if status.leader.is_none() => false,
             None => is_supported && views.peek(|latest| latest.view.capacities().next().is_some()),
         };
         if is_settled || budget.capacity().is_none() {
@@ -180,18 +191,30 @@ async fn keep_reporting(
     }
 }
 
+/// Returns the capacity that the state has for this node. A restored store has that of the node of its backup.
+fn recorded_capacity(view: &ReadView, status: &NodeStatus) -> Option<u64> {
+    let own = view.capacities().find(|(id, _)| *id == status.node_id);
+    let smallest = view.capacities().map(|(_, bytes)| bytes).min();
+    own.map(|(_, bytes)| bytes)
+        .or(smallest.filter(|_| status.members.len() == 1))
+}
+
 /// Returns what this node must correct in the reported capacities. Each voter reports its own, and the leader removes
 /// those of other nodes.
 fn correction(view: &ReadView, status: &NodeStatus, bytes: Option<u64>) -> Option<LimitChange> {
     let is_voter = |node: NodeId| status.voters().any(|voter| voter.node_id == node);
     let (leader, own) = (status.leader?, status.node_id);
     let mut nodes = view.capacities().map(|(node, _)| node);
-    if let Some(node) = nodes.find(|node| leader == own && !is_voter(*node)) {
-        return Some(LimitChange::Capacity { node, bytes: None });
-    }
+    let former = nodes.find(|node| leader == own && !is_voter(*node));
+    let removal = former.map(|node| LimitChange::Capacity { node, bytes: None });
     let reported = view.capacities().find(|(node, _)| *node == own);
-    (is_voter(own) && reported.map(|(_, bytes)| bytes) != bytes)
-        .then_some(LimitChange::Capacity { node: own, bytes })
+    let report = (is_voter(own) && reported.map(|(_, bytes)| bytes) != bytes)
+        .then_some(LimitChange::Capacity { node: own, bytes });
+    match status.members.len() == 1 {
+        // A kill between the two must not leave a restored store without its capacity.
+        true => report.or(removal),
+        false => removal.or(report),
+    }
 }
 
 /// How full the store is.
@@ -279,6 +302,41 @@ impl Audited for SetLimit {
 }
 
 impl Service {
+    /// Waits until the state has the capacity of the only member. A short run could otherwise end without it.
+    pub(crate) async fn await_capacity(&self, keeps_capacity: bool) {
+        let (status, mut views) = (self.node.status(), self.node.views());
+        let Some(capacity) = self.budget.capacity().filter(|_| status.members.len() == 1) else {
+            return;
+        };
+        let is_own = |(id, bytes)| id == status.node_id && (keeps_capacity || bytes == capacity);
+        let is_settled = |view: &ReadView| {
+            view.version().version < MachineVersion::FOURTH
+                || (view.capacities().next().is_some() && view.capacities().all(is_own))
+        };
+        let settled =
+            async { while !views.peek(|latest| is_settled(&latest.view)) && views.changed().await {} };
+        drop(timeout(REPORT_TIMEOUT, settled).await);
+    }
+
+    /// I35: rejects new data that the limit of the store allows, but the memory of this server does not.
+    pub(super) fn check_own_memory(&self, command: &Command) -> Result<(), Error> {
+        let Some(capacity) = self.budget.guarded_capacity() else {
+            return Ok(());
+        };
+        let size = self.views.peek(|latest| latest.view.size());
+        let is_full = size.limit_bytes > Some(capacity) && size.data_bytes >= capacity && !size.is_full();
+        if !is_full || command.facts().space != Space::Adds {
+            return Ok(());
+        }
+        let message = format!(
+            "the limit of the store is {} MiB, but the memory of this server holds only {} MiB: delete data, or run \
+             `concord serve` with more memory, which replaces this server",
+            size.limit_bytes.unwrap_or_default() / MIB,
+            capacity / MIB
+        );
+        Err(Error::new(ErrorKind::Overloaded, message).with("reason", "server_memory".to_owned()))
+    }
+
     /// Begins to count the memory of a view that `work` keeps while the store moves on.
     pub fn old_view(&self, work: &'static str, view: &ReadView) -> OldView {
         OldView::new(&self.budget, work, self.views.clone(), view)

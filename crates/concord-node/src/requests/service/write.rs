@@ -256,6 +256,7 @@ impl Service {
     fn admit_write(&self, request: &Request) -> Result<(), Error> {
         self.check_writable()?;
         request.check(number(self.value_bytes_max))?;
+        self.check_own_memory(&request.command)?;
         if self.node.is_disk_full() {
             self.reserve.admit(&request.command)?;
         }

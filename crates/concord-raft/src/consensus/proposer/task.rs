@@ -179,7 +179,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             entries: Entries::new(),
             views,
             started: now,
-            time: LeaderTime::new(rules.counts_downtime),
+            time: LeaderTime::new(rules.counts_downtime, rules.clock_ahead),
             has_ticks: !rules.only_reads,
             request_buffer: Vec::new(),
             forwarded_buffer: Vec::with_capacity(TAKE_AT_ONCE),

@@ -8,7 +8,8 @@
 //! Wall clocks can jump or be wrong, but uptime is monotonic. A change of leader or an adjusted clock therefore
 //! neither ends a lease early nor prolongs it. The replicated clock is set forward to a wall clock only after the
 //! whole cluster was stopped, when no node has measured the time. That jump extends all leases, unless none of their
-//! holders can be alive. ADR 24 gives the reasons.
+//! holders can be alive. ADR 24 gives the reasons. A clock that is ahead of the wall clock is set forward by the time
+//! since the stop, if the node knows that (ADR 128).
 //!
 //! A new leader counts from the last entry of its predecessors, so it stamps nothing before it has applied that entry.
 
@@ -109,6 +110,8 @@ pub(super) struct LeaderTime {
     resumes: bool,
     /// Whether the time before the start of this node counts against leases.
     counts_downtime: bool,
+    /// How far the replicated clock was ahead of the wall clock before that time.
+    ahead: Millis,
     is_far: bool,
     /// Whether this node is the only voter.
     pub(super) is_sole_voter: bool,
@@ -116,9 +119,10 @@ pub(super) struct LeaderTime {
 
 impl LeaderTime {
     /// Returns the clock of a node that has just started.
-    pub(super) fn new(counts_downtime: bool) -> Self {
+    pub(super) fn new(counts_downtime: bool, ahead: Millis) -> Self {
         Self {
             counts_downtime,
+            ahead,
             ..Self::default()
         }
     }
@@ -183,7 +187,15 @@ impl LeaderTime {
 
     /// Returns whether an entry must set the clock forward even without a request, because tokens expire by it.
     pub(super) fn has_stood(&self, uptime: Duration, wall: Timestamp) -> bool {
-        self.may_have_stood && self.from.at.get() > 0 && wall.since(self.from.carried(uptime)) > FAR
+        let carried = self.from.carried(uptime);
+        self.may_have_stood && self.from.at.get() > 0 && self.after_stop(carried, wall).since(carried) > FAR
+    }
+
+    /// Returns the time at which the clock continues after a stop.
+    fn after_stop(&self, carried: Timestamp, wall: Timestamp) -> Timestamp {
+        // I36: the wall clock still measures the stop. It may have been wrong before, so its distance limits the step.
+        let stop = wall.plus(self.ahead).since(carried).min(carried.since(wall));
+        wall.max(carried.plus(Millis::new(stop.get() - stop.get() / 100)))
     }
 
     /// Returns whether this node, if it began to lead now, would set the clock forward to its wall clock.
@@ -211,18 +223,20 @@ impl LeaderTime {
         }
         // I25: do not use the wall clock, which may differ from the clock by which a lease was granted.
         let carried = self.from.carried(uptime);
-        if std::mem::take(&mut self.may_have_stood) && wall.since(carried) > FAR {
+        // While nothing can expire, a clock that is ahead waits for the wall clock.
+        let resumed = deadline.map_or(wall, |_| self.after_stop(carried, wall));
+        if std::mem::take(&mut self.may_have_stood) && resumed.since(carried) > FAR {
             // The clock of a new cluster starts here.
             if self.from.at.get() > 0 {
                 tracing::info!(
-                    from = %carried, to = %wall,
+                    from = %carried, to = %resumed,
                     "no node was running for a while: the cluster's clock was set forward"
                 );
             }
-            self.count_from(Mark { at: wall, uptime });
+            self.count_from(Mark { at: resumed, uptime });
             self.resumes = keeps_leases && !self.counts_downtime;
             // The jump itself is no overdue entry.
-            self.latest = wall;
+            self.latest = resumed;
         }
         self.correct(uptime, wall);
         let at = self.latest.max(self.from.carried(uptime));

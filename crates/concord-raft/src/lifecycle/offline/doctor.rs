@@ -225,7 +225,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         } else if name.starts_with(SAVED_PREFIX) {
             let what = "kept by a recovery; you can remove it when the new cluster works";
             found.note(Severity::Note, &path, None, what);
-        } else if !OURS.contains(&name.as_str()) {
+        } else if !OURS.contains(&name.as_str()) && !is_of_sharing(&name) {
             found.note(Severity::Note, &path, None, "not part of a data directory");
         }
     }
@@ -266,6 +266,11 @@ const OURS: [&str; 30] = [
     "http.pid",
     "http.sock",
 ];
+
+/// Returns whether a file belongs to the server or the declarations of a shared directory.
+fn is_of_sharing(name: &str) -> bool {
+    name.starts_with("declared") || ["http.json", "http.locks", "http.service", "http.stop"].contains(&name)
+}
 
 fn look_at_small_files(root: &Path, disk: &Arc<dyn Disk>, found: &mut Examination) {
     let Some(identity) = found.identity else {

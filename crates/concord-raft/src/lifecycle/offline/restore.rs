@@ -133,8 +133,9 @@ pub fn restore_to<M: Machine>(
 }
 
 /// What a directory without data may contain: the lock, the directory that a new file system has, and the root token,
-/// which the settings of the packages keep there. The restored cluster still knows this token if the backup does.
-const MAY_EXIST: [&str; 3] = [LOCK, "lost+found", "root-token"];
+/// which the settings of the packages keep there. The restored cluster still knows this token if the backup does. The
+/// settings of `concord serve` may be there too.
+const MAY_EXIST: [&str; 4] = [LOCK, "lost+found", "root-token", "concord.toml"];
 
 fn check_empty(root: &Path, disk: &dyn Disk) -> Result<(), OfflineError> {
     let exists = disk

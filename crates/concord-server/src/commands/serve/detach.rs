@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use concord_cli::CliError;
+use concord_cli::{CliError, ServeArgs};
 
 use crate::os::daemon;
 
@@ -21,10 +21,22 @@ const INHERITED: [&str; 4] = ["LD_LIBRARY_PATH", "SSL_CERT_DIR", "SSL_CERT_FILE"
 
 /// Returns when a process serves the directory. The end of this process then leaves the server without a parent.
 pub(super) fn start(path: &Path, idle: Duration) -> Result<(), CliError> {
-    let failed = |error| CliError::io("cannot start the server", error);
-    daemon::withhold_descriptors();
+    let user = daemon::user_for(path);
+    let as_user = user.map(|(user, _)| {
+        format!(" as the user of its directory (uid {user}), who must be able to run this program")
+    });
+    let failed = |error| {
+        CliError::io(
+            format!(
+                "cannot start the server{}",
+                as_user.as_deref().unwrap_or_default()
+            ),
+            error,
+        )
+    };
+    daemon::prepare_for_child();
     let mut starts = 1;
-    while let Some(status) = spawn(path, idle).map_err(failed)? {
+    while let Some(status) = spawn(path, idle, user).map_err(failed)? {
         match status.code().and_then(|code| u8::try_from(code).ok()) {
             Some(0) => break,
             Some(code) => return Err(CliError::Exited(code)),
@@ -39,8 +51,12 @@ pub(super) fn start(path: &Path, idle: Duration) -> Result<(), CliError> {
 }
 
 /// Starts a server. Returns its status if it has ended before it was ready.
-fn spawn(path: &Path, idle: Duration) -> io::Result<Option<ExitStatus>> {
-    let mut server = Command::new(env::current_exe()?)
+fn spawn(path: &Path, idle: Duration, user: Option<(u32, u32)>) -> io::Result<Option<ExitStatus>> {
+    let mut server = Command::new(env::current_exe()?);
+    if let Some(user) = user {
+        daemon::run_as(&mut server, user);
+    }
+    let mut server = server
         .arg("serve")
         .arg(path)
         .args(["--detached", "--idle", &format!("{}ms", idle.as_millis())])
@@ -56,6 +72,25 @@ fn spawn(path: &Path, idle: Duration) -> io::Result<Option<ExitStatus>> {
     let (output, mut said) = (server.stdout.take().expect("the output is a pipe"), Vec::new());
     output.take(READY.len() as u64 + 1).read_to_end(&mut said)?;
     (said != READY).then(|| server.wait()).transpose()
+}
+
+/// Replaces this process by the installed program, so that its user, its limits and its service manager stay.
+pub(super) fn start_again(program: &Path, path: &Path, args: &ServeArgs) -> CliError {
+    let mut server = Command::new(program);
+    server.arg("serve").arg(path);
+    if args.service {
+        server.arg("--service");
+    } else {
+        let mode = if args.detached {
+            "--detached"
+        } else {
+            "--foreground"
+        };
+        server.args([mode, "--idle", &format!("{}ms", args.idle.as_millis())]);
+    }
+    let error = daemon::replace_process(&mut server);
+    tracing::warn!(%error, "cannot start the installed program");
+    CliError::io("cannot start the installed program", error)
 }
 
 /// Lets the starter end. From here on, only the log shows errors.

@@ -8,20 +8,20 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use concord_cli::{CliError, Exit};
 use concord_http::{DirectorySocket, HttpConfig};
 use concord_input::path::FileId;
 use concord_kv::Concord;
-use concord_kv::interface::directory::follow_permissions;
-use tokio::time::{Instant, sleep};
+use concord_kv::interface::LocalNode;
+use concord_kv::interface::directory::server::{self, PROCESS_ID, SERVICE, SOCKET};
+use concord_kv::interface::directory::{follow_permissions, is_locked};
+use tokio::time::sleep;
 
 use crate::os::daemon;
 
-pub(super) const SOCKET: &str = "http.sock";
-const PROCESS_ID: &str = "http.pid";
-const HERE: &str = ".";
+pub(super) const HERE: &str = ".";
 
 /// How often the server looks at its directory and its clients.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -31,6 +31,12 @@ const WAIT_PAUSE: Duration = Duration::from_millis(10);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a socket may refuse this user. A new one gets its permissions after a moment.
 const DENIED_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a client waits for a service that does not run. Its manager may be about to start it again.
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(5);
+/// After this time, a server that replaces another one looks whether a third has been faster.
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause between two looks at the lock in that time.
+const REPLACE_PAUSE: Duration = Duration::from_micros(200);
 
 /// A directory that only this process serves.
 #[derive(Debug)]
@@ -53,16 +59,24 @@ pub(super) fn unusable(path: &Path, error: io::Error) -> CliError {
 }
 
 impl Directory {
-    /// Enters and locks a directory. Returns `None` as soon as another process serves it.
-    pub(super) fn lock(path: &Path) -> Result<Option<Self>, CliError> {
+    /// Enters and locks a directory. Returns `None` as soon as another process serves it, unless `replace` has asked that
+    /// one to end.
+    pub(super) fn lock(
+        path: &Path,
+        is_service: bool,
+        replace: impl Fn() -> bool,
+    ) -> Result<Option<Self>, CliError> {
         let failed = |error| unusable(path, error);
         std::env::set_current_dir(path).map_err(failed)?;
         let lock = File::open(HERE).map_err(failed)?;
         let id = FileId::of(&lock.metadata().map_err(failed)?);
-        // The runtime of the server depends on settings, which only the server reads.
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| CliError::io("cannot start", error))?;
-        let has_lock = runtime.block_on(lock_or_connect(&lock, path))?;
+        let has_lock = lock_or_connect(&lock, path, is_service, replace)?;
+        if is_service && !has_lock {
+            return Err(in_use(format!(
+                "another process serves {}, and does not give way: stop it",
+                path.display()
+            )));
+        }
         Ok(has_lock.then(|| Self {
             path: path.to_owned(),
             id,
@@ -71,14 +85,12 @@ impl Directory {
         }))
     }
 
-    /// Returns whether clients may have outlived the last server. One that ends without clients removes its socket.
-    pub(super) fn may_have_clients(&self) -> bool {
-        Path::new(SOCKET).exists()
-    }
-
     /// Replaces the files of the last server, and accepts connections.
     pub(super) fn listen(&self, concord: &Concord, http: &HttpConfig) -> Result<DirectorySocket, CliError> {
-        self.exit_if_deleted();
+        // I36: the clients of the last server may hold their leases without a request to this one.
+        let has_no_lease = |node: LocalNode| node.service().node().published().view.lease_count() == 0;
+        let are_visible = !server::has_invisible_clients(Path::new(HERE))
+            || concord.running_node().is_some_and(has_no_lease);
         self.remove_process_id();
         let id = format!("{}\n", std::process::id());
         // A full disk must not keep clients from deleting keys.
@@ -86,6 +98,9 @@ impl Directory {
             tracing::warn!(%error, "cannot write {PROCESS_ID}");
         }
         self.remove_socket();
+        if are_visible {
+            server::mark_clients_visible(Path::new(HERE));
+        }
         let failed = |error| {
             CliError::io(
                 format!("cannot listen on {}", self.path.join(SOCKET).display()),
@@ -107,6 +122,7 @@ impl Directory {
     pub(super) fn remove_process_id(&self) {
         // The next server replaces a file that stays.
         drop(fs::remove_file(PROCESS_ID));
+        server::unmark_clients(Path::new(HERE));
     }
 
     /// Watches the directory, and lets the permissions of the socket follow it.
@@ -151,32 +167,80 @@ fn is_gone(path: &Path, id: FileId) -> bool {
 }
 
 /// Returns `true` when this process has the lock, and `false` when the process with the lock accepts connections.
-async fn lock_or_connect(lock: &File, path: &Path) -> Result<bool, CliError> {
-    let (began, mut denied_at) = (Instant::now(), None);
+fn lock_or_connect(
+    lock: &File,
+    path: &Path,
+    is_service: bool,
+    replace: impl Fn() -> bool,
+) -> Result<bool, CliError> {
+    let (began, mut denied_at, mut served_at) = (Instant::now(), None, Instant::now());
+    let try_lock = || match lock.try_lock() {
+        Ok(()) => Ok(true),
+        Err(TryLockError::WouldBlock) => Ok(false),
+        Err(TryLockError::Error(error)) => Err(unusable(path, error)),
+    };
     loop {
-        match lock.try_lock() {
-            Ok(()) => return Ok(true),
-            Err(TryLockError::WouldBlock) => {}
-            Err(TryLockError::Error(error)) => return Err(unusable(path, error)),
+        let is_left_to_service = !is_service && server::is_service(Path::new(HERE));
+        if !is_left_to_service && try_lock()? {
+            return Ok(true);
         }
-        let Err(error) = daemon::check_socket(SOCKET).await else {
-            return Ok(false);
+        if !is_left_to_service || is_locked(Path::new(HERE)) != Some(false) {
+            served_at = Instant::now();
+        }
+        let error = match daemon::listener_of(SOCKET) {
+            Ok(_) if is_left_to_service || !replace() => return Ok(false),
+            Ok(_) if soon(try_lock)? => return Ok(true),
+            Ok(_) => io::Error::other("its server was asked to end"),
+            Err(error) => error,
         };
         if error.kind() == ErrorKind::PermissionDenied
             && denied_at.get_or_insert_with(Instant::now).elapsed() > DENIED_TIMEOUT
         {
             return Err(unusable(path, error));
         }
-        if began.elapsed() > WAIT_TIMEOUT {
+        if served_at.elapsed() > SERVICE_TIMEOUT {
             let message = format!(
-                "another process has locked {}, but {SOCKET} accepts no connection ({error}): resume or stop that process",
+                "a service serves {}, but does not run: start it. To let clients start a server again, delete {SERVICE} \
+                 in the directory",
                 path.display()
             );
             return Err(CliError::Request {
-                code: "in_use",
+                code: "refused",
                 message,
             });
         }
-        sleep(WAIT_PAUSE).await;
+        if began.elapsed() > WAIT_TIMEOUT {
+            return Err(in_use(format!(
+                "another process has locked {}, but {SOCKET} accepts no connection ({error}): resume or stop that process",
+                path.display()
+            )));
+        }
+        pause();
+    }
+}
+
+/// Takes the lock of a server that is about to end, before the starters of its clients do.
+fn soon(try_lock: impl Fn() -> Result<bool, CliError>) -> Result<bool, CliError> {
+    let began = Instant::now();
+    while began.elapsed() < REPLACE_TIMEOUT {
+        if try_lock()? {
+            return Ok(true);
+        }
+        // tidy-allow(sleep): a wait for the lock itself would have no time limit
+        std::thread::sleep(REPLACE_PAUSE);
+    }
+    Ok(false)
+}
+
+/// Waits before the next look at another server.
+pub(super) fn pause() {
+    // tidy-allow(sleep): the other process gives no sign
+    std::thread::sleep(WAIT_PAUSE);
+}
+
+const fn in_use(message: String) -> CliError {
+    CliError::Request {
+        code: "in_use",
+        message,
     }
 }

@@ -1,22 +1,48 @@
-//! The settings of a server on demand. They come only from its directory, because any client may be its starter.
+//! `concord.toml` in a data directory. The server has no other settings, because any client may be its starter.
 
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use concord_cli::CliError;
 use concord_http::HttpConfig;
 use concord_kv::Config;
+use concord_kv::interface::directory::{SettingsFile, settings_id};
 
 use crate::{Loaded, Loader, Overrides};
 
-pub(super) const FILE: &str = "concord.toml";
+/// The settings of a server.
+pub(super) struct Settings {
+    pub(super) loaded: Loaded,
+    /// Those of the store.
+    pub(super) config: Config,
+    /// The limits of the socket.
+    pub(super) http: HttpConfig,
+}
 
-/// Reads the file of a directory, if it has one. That directory must be the working directory.
-pub(super) fn load(path: &Path) -> Result<Loaded, CliError> {
+impl Settings {
+    /// Reads the file of a directory, if it has one. That directory must be the working directory.
+    pub(super) fn load(path: &Path) -> Result<Self, CliError> {
+        // First, so that an edit during the load counts as a later one.
+        let id = settings_id(path);
+        let loaded = load(path)?;
+        let mut config = loaded.config.clone();
+        let http = config.http.take().expect("`load` enables HTTP");
+        let mut config = Config::from(config).shared();
+        anchor(&mut config, path);
+        config.is_on_demand = true;
+        // Even an empty file is a declaration.
+        config.is_declared = id.is_some();
+        config.settings_file = id.map(|id| Arc::new(SettingsFile::new(config.clone(), id, true)));
+        Ok(Self { loaded, config, http })
+    }
+}
+
+fn load(path: &Path) -> Result<Loaded, CliError> {
     let mut flags = Overrides::new();
     // The real path need not be text.
     flags.set("DIR", "data_dir", Some("."));
     flags.set("serve", "http.enabled", Some(true));
-    let (mut loader, file) = (Loader::new().overrides(flags), path.join(FILE));
+    let (mut loader, file) = (Loader::new().overrides(flags), path.join(SettingsFile::NAME));
     if file.symlink_metadata().is_ok() {
         loader = loader.file(&file);
     }
@@ -30,7 +56,6 @@ pub(super) fn load(path: &Path) -> Result<Loaded, CliError> {
             config.http.as_ref().is_some_and(|http| http.tls.is_some()),
         ),
         ("etcd", config.etcd.is_some()),
-        ("metrics.listen", config.metrics_listen.is_some()),
         ("peers", config.peers.is_some()),
         ("cluster.from_archive", Config::from(config.clone()).from_archive),
     ];
@@ -39,19 +64,87 @@ pub(super) fn load(path: &Path) -> Result<Loaded, CliError> {
         Some((setting, _)) => Err(CliError::Request {
             code: "invalid_config",
             message: format!(
-                "{} sets `{setting}`, but `concord serve` opens no port and joins no cluster: remove the setting, or \
-                 run `concord start`",
+                "{} sets `{setting}`, but `concord serve` opens no port for clients and joins no cluster: remove the \
+                 setting, or run `concord start`",
                 file.display()
             ),
         }),
     }
 }
 
-/// Returns the settings of the store, and the limits of the socket.
-pub(super) fn split(loaded: &Loaded) -> (Config, HttpConfig) {
-    let mut config = loaded.config.clone();
-    let http = config.http.take().expect("`load` enables HTTP");
-    let mut config = Config::from(config).shared();
-    config.is_on_demand = true;
-    (config, http)
+/// Makes the paths of the file independent of the working directory.
+fn anchor(config: &mut Config, directory: &Path) {
+    let of_audit = config
+        .audit
+        .iter_mut()
+        .flat_map(|audit| [&mut audit.dir, &mut audit.secret_file]);
+    let of_backups = [&mut config.backup.dir, &mut config.backup.encryption_key_file];
+    for path in of_audit.chain(of_backups).flatten() {
+        // The directory has no links in its path, so its parents are exact.
+        let ups = path
+            .components()
+            .take_while(|part| *part == Component::ParentDir)
+            .count();
+        let base = directory.ancestors().take(ups + 1).last().unwrap_or(directory);
+        *path = base
+            .join(path.components().skip(ups).collect::<PathBuf>())
+            .components()
+            .collect();
+    }
+}
+
+/// Reads the file for another process than the server. No other thread may use the working directory meanwhile.
+pub(in crate::commands) fn read(directory: &Path) -> Result<Option<SettingsFile>, CliError> {
+    if directory.join(SettingsFile::NAME).symlink_metadata().is_err() {
+        return Ok(None);
+    }
+    let failed = |error| CliError::io(format!("cannot enter {}", directory.display()), error);
+    let (before, path) = (std::env::current_dir(), directory.canonicalize().map_err(failed)?);
+    // The loader reads the files that the settings name.
+    std::env::set_current_dir(&path).map_err(failed)?;
+    let loaded = Settings::load(&path);
+    // A directory that this user cannot enter again has not resolved any relative path before either.
+    drop(before.and_then(std::env::set_current_dir));
+    let file = match loaded {
+        Ok(settings) => settings.config.settings_file,
+        // Such a file belongs to `concord start`, and declares nothing to other processes.
+        Err(_) if is_of_start(&path) => None,
+        Err(error) => return Err(error),
+    };
+    Ok(file.map(|file| SettingsFile::new(file.config.clone(), file.id.clone(), false)))
+}
+
+/// Returns whether the file has settings that only `concord start` can use.
+fn is_of_start(directory: &Path) -> bool {
+    let text = concord_input::text::TextFile::read(&directory.join(SettingsFile::NAME));
+    let table = text
+        .ok()
+        .and_then(|file| toml::from_str::<toml::Table>(&file.text).ok());
+    table.is_some_and(|table| {
+        let has = |section: &str, key: &str| table.get(section).is_some_and(|it| it.get(key).is_some());
+        ["peers", "etcd"]
+            .iter()
+            .any(|section| table.contains_key(*section))
+            || has("http", "listen")
+            || has("http", "tls")
+            || has("cluster", "from_archive")
+    })
+}
+
+/// I34: lets `concord start` continue what the file in its directory declares. `own` is the file of its own settings.
+pub(in crate::commands) fn add_to_start(config: &mut crate::Config, own: Option<&Path>) {
+    let path = config.data_dir.join(SettingsFile::NAME);
+    let Some(id) = settings_id(&config.data_dir) else {
+        return;
+    };
+    let is_own = own.is_some_and(|own| own.canonicalize().ok() == path.canonicalize().ok());
+    let file = match is_own {
+        true => Ok(Some(SettingsFile::new(config.clone().into(), id, true))),
+        false => read(&config.data_dir),
+    };
+    match file {
+        Ok(Some(file)) => config.set_settings_file(file),
+        Ok(None) => {}
+        Err(error) => tracing::warn!(%error, "the present {} does not apply", path.display()),
+    }
 }

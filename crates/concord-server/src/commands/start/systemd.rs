@@ -35,7 +35,7 @@ const STATUS_CHARS_MAX: usize = 500;
 
 /// The connection to systemd.
 #[derive(Debug, Default)]
-pub(super) struct Systemd {
+pub(in crate::commands) struct Systemd {
     /// `None`: systemd expects no messages.
     socket: Option<NotifySocket>,
     /// How long systemd waits for a sign of life before it restarts the process.
@@ -48,7 +48,7 @@ pub(super) struct Systemd {
 
 impl Systemd {
     /// Reads the variables that systemd sets for its services.
-    pub(super) fn from_environment() -> Self {
+    pub(in crate::commands) fn from_environment() -> Self {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let socket = variable("NOTIFY_SOCKET").and_then(|name| {
             let address = NotifySocket::named(&name);
@@ -94,6 +94,11 @@ impl Systemd {
         }
     }
 
+    /// Announces that `concord serve` accepts connections.
+    pub(in crate::commands) async fn serves(&self) {
+        self.send("READY=1\nSTATUS=serves its directory").await;
+    }
+
     /// Sends signs of life until the node stops. They end if the node hangs.
     pub(super) async fn prove_life(self: Arc<Self>, concord: Concord) {
         let Some(limit) = self.watchdog.filter(|_| self.socket.is_some()) else {
@@ -120,7 +125,7 @@ impl Systemd {
     }
 
     /// Announces that the node stops. `drain` is how long it continues to serve requests.
-    pub(super) async fn stopping(&self, drain: Option<Duration>) {
+    pub(in crate::commands) async fn stopping(&self, drain: Option<Duration>) {
         let longer = drain.map_or_else(String::new, |drain| {
             format!("\nEXTEND_TIMEOUT_USEC={}", (drain + STOP_TIMEOUT).as_micros())
         });

@@ -1,112 +1,19 @@
 //! `concord serve`: its start and its end, kills, and the directories of other programs.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use concord_kv::Concord;
 use concord_kv::config::AuditConfig;
-use rustix::process::{Pid, Signal, getsid, kill_process};
+use rustix::process::{Signal, getsid};
 use serde_json::Value;
 
+use super::server::{Server, answer, command, pass, text};
 use super::{config, ok, stderr};
-use crate::process::{PATIENCE, concord, eventually};
-
-fn command(dir: &Path, idle: &str) -> Command {
-    let mut command = concord();
-    command.arg("serve").arg(dir).args(["--idle", idle]);
-    command
-}
-
-fn connect(dir: &Path) -> UnixStream {
-    let open = File::open(dir).unwrap();
-    let stream = UnixStream::connect(format!("/proc/self/fd/{}/http.sock", open.as_raw_fd())).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream
-}
-
-/// A detached server with one silent client. It ends when the test deletes its directory.
-struct Server {
-    dir: PathBuf,
-    process: Pid,
-    client: Option<UnixStream>,
-}
-
-impl Server {
-    fn start(dir: &Path) -> Self {
-        let output = command(dir, "3s").output().unwrap();
-        assert!(output.status.success(), "{}", stderr(&output));
-        let id = fs::read_to_string(dir.join("http.pid")).unwrap();
-        Self {
-            dir: dir.to_owned(),
-            process: Pid::from_raw(id.trim().parse().unwrap()).unwrap(),
-            client: Some(connect(dir)),
-        }
-    }
-
-    /// Sends `METHOD PATH [BODY]`.
-    fn send(&self, headers: &str, line: &str) -> UnixStream {
-        let (mut parts, mut stream) = (line.splitn(3, ' '), connect(&self.dir));
-        let (method, path) = (
-            parts.next().unwrap(),
-            Path::new("/api/v1").join(parts.next().unwrap()),
-        );
-        let (path, body) = (path.display(), parts.next().unwrap_or_default());
-        let head = format!("{method} {path} HTTP/1.0\r\ncontent-type: application/json\r\n{headers}");
-        let request = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
-        stream.write_all(request.as_bytes()).unwrap();
-        stream
-    }
-
-    /// Returns a field of the answer to a request.
-    fn ask(&self, line: &str, field: &str) -> Value {
-        answer(self.send("", line), field)
-    }
-
-    fn signal(&self, signal: Signal) {
-        kill_process(self.process, signal).unwrap();
-    }
-
-    fn in_proc(&self, name: &str) -> PathBuf {
-        format!("/proc/{}/{name}", self.process.as_raw_nonzero()).into()
-    }
-
-    async fn ended(&self) {
-        // Nobody may reap it, and its first thread can end before the others.
-        let has_ended = || {
-            fs::read_dir(self.in_proc("task")).map_or(0, Iterator::count) <= 1
-                && fs::read_link(self.in_proc("cwd")).is_err()
-        };
-        eventually("the server ends", async || has_ended().then_some(())).await;
-    }
-}
-
-fn text(mut stream: UnixStream) -> String {
-    let mut text = String::new();
-    stream.read_to_string(&mut text).unwrap();
-    text
-}
-
-/// Returns a field of the `data` or the `error` of an answer.
-fn answer(stream: UnixStream, field: &str) -> Value {
-    let body: Value = serde_json::from_str(text(stream).split_once("\r\n\r\n").unwrap().1).unwrap();
-    let found = body
-        .get("data")
-        .or(body.get("error"))
-        .and_then(|part| part.get(field));
-    found.unwrap_or_else(|| panic!("no {field}: {body}")).clone()
-}
-
-/// Lets time pass in which nothing may happen, or in which no process runs.
-async fn pass(seconds: u64) {
-    let end = Instant::now() + Duration::from_secs(seconds);
-    eventually("the time passes", async || (Instant::now() > end).then_some(())).await;
-}
+use crate::process::{concord, eventually};
 
 #[tokio::test]
 async fn concurrent_starts_leave_one_server_that_keeps_nothing_of_them() {
@@ -407,4 +314,44 @@ async fn a_guest_answers_every_route_and_takes_over_from_a_killed_owner() {
     sums.sort_unstable();
     assert!(sums.into_iter().eq(1..=20), "{sums:?}");
     assert_eq!(server.ask("GET locks/l", "holder")["lease"], lease);
+}
+
+/// The Python package of release 0.7.0 runs exactly this command, and retries on exactly these signs.
+#[tokio::test]
+async fn the_start_and_the_routes_of_the_python_package_of_release_0_7_stay() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("new/data");
+    let mut starter = concord();
+    let output = starter
+        .arg("serve")
+        .arg(dir)
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    assert_eq!((output.status.code(), stderr(&output)), (Some(0), ""));
+    let server = Server::running(dir);
+    let lease = server.ask(r#"POST leases {"ttl":60}"#, "id");
+    for (line, field) in [
+        ("GET write-position", "position"),
+        (r#"PUT kv/k {"value":{"a":1}}"#, "revision"),
+        ("GET kv/k", "value"),
+        ("POST kv/n/increment", "value"),
+        (r#"POST txn {"success":[]}"#, "succeeded"),
+        (r#"POST locks/l {"ttl":60}"#, "token"),
+        (r#"POST limiters/l/acquire {"rate":1,"per":1}"#, "granted"),
+        (r#"POST queues/q/jobs {"value":1}"#, "id"),
+        (&format!("POST leases/{lease}/keep_alive"), "id"),
+        ("GET watch?prefix=k&from_revision=1&wait=1s", "events"),
+    ] {
+        assert!(!server.ask(line, field).is_null(), "{line}");
+    }
+    // A second start leaves the server alone, and a killed server refuses connections until the next start.
+    assert_eq!(Server::start_by(&mut starter, dir).process, server.process);
+    server.kill().await;
+    let refused = std::os::unix::net::UnixStream::connect(dir.join("http.sock")).unwrap_err();
+    assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
+    assert_eq!(
+        Server::start_by(&mut starter, dir).ask("GET kv/k", "value")["a"],
+        1
+    );
 }

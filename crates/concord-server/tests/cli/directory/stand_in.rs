@@ -11,9 +11,8 @@ use std::time::{Duration, Instant};
 
 use concord_kv::{Concord, Config};
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 
-use super::{Running, fails, ok, run, stderr, stdout};
+use super::{Running, fails, json, limit, ok, run, stderr, stdout};
 use crate::process::{concord, eventually, free_address, retry, succeeded};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,14 +140,6 @@ impl Program {
             .collect();
         assert!(changed.is_empty(), "{changed:?}");
     }
-}
-
-fn json(dir: &Path, line: &str) -> Value {
-    serde_json::from_str(&ok(dir, &format!("{line} --output json"))).unwrap()
-}
-
-fn limit(dir: &Path) -> Value {
-    json(dir, "status")["storage"]["size"]["limit_bytes"].clone()
 }
 
 /// Without a program, the directory of a member gives only old data, and accepts no change.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Folder, Here, absolute, millis, text_of};
+use super::{Folder, Here, absolute, millis, of_original, text_of};
 use crate::configuration::config::{BackupConfig, S3Config, S3Credentials};
 
 /// The settings of backups, without their keys and credentials.
@@ -57,8 +57,18 @@ impl BackupNeeds {
         }
     }
 
-    /// Keeps the location and the key of the program, if a guest has none because it could not reach them.
+    /// Keeps the settings of the program that a guest lacks, because it could not reach their location or key.
     pub(super) fn continue_from(&mut self, program: &Self) {
+        self.continuous |= program.continuous;
+        self.interval_ms = self.interval_ms.or(program.interval_ms);
+        self.keep_count = self.keep_count.or(program.keep_count);
+        self.keep_days = self.keep_days.or(program.keep_days);
+        self.archive_keep_ms = self.archive_keep_ms.or(program.archive_keep_ms);
+        self.archive_interval_ms = self.archive_interval_ms.or(program.archive_interval_ms);
+        self.archive_check_interval_ms = self
+            .archive_check_interval_ms
+            .or(program.archive_check_interval_ms);
+        self.archive_bytes_max = self.archive_bytes_max.or(program.archive_bytes_max);
         if self.dir.is_none() && self.bucket.is_none() {
             self.dir.clone_from(&program.dir);
             self.bucket.clone_from(&program.bucket);
@@ -67,6 +77,21 @@ impl BackupNeeds {
             self.key_id.clone_from(&program.key_id);
             self.key_file.clone_from(&program.key_file);
         }
+    }
+
+    /// Returns whether a node with these settings writes to their location by itself.
+    pub(super) const fn is_regular(&self) -> bool {
+        self.continuous || self.interval_ms.is_some()
+    }
+
+    pub(super) fn has_location_of(&self, other: &Self) -> bool {
+        let folder = |needs: &Self| {
+            needs
+                .dir
+                .clone()
+                .unwrap_or_else(|| Folder::inside(super::BACKUPS))
+        };
+        self.bucket_url() == other.bucket_url() && folder(self).is_same(&folder(other))
     }
 
     pub(in crate::lifecycle::directory) fn bucket_url(&self) -> Option<&str> {
@@ -151,9 +176,7 @@ impl Bucket {
     fn reach(&self, supplied: Option<&S3Config>, here: Here<'_>) -> Result<S3Config, String> {
         let setting = format!("backup.s3.url ({})", self.url);
         if !here.is_original {
-            return Err(format!(
-                "this directory is a copy, and {setting} belongs to the original: give the copy its own"
-            ));
+            return Err(of_original(&setting));
         }
         if !cfg!(feature = "s3") {
             return Err(format!(

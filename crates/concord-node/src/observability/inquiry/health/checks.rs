@@ -218,7 +218,8 @@ const CHECKS: [(&str, &[Answer], Evaluate); 22] = [
 impl HealthFinding {
     /// Returns the names of all checks, in the order of their findings. Later releases may add some.
     pub fn checks() -> impl Iterator<Item = &'static str> {
-        CHECKS.into_iter().map(|(name, ..)| name)
+        let of_cluster = CHECKS.into_iter().map(|(name, ..)| name);
+        of_cluster.chain([super::directory::SETTINGS])
     }
 }
 

@@ -403,7 +403,10 @@ fn a_silent_member_may_have_the_subject_of_any_check() {
         let absent =
             HealthFinding::checks().filter(|check| findings.iter().all(|found| found.check != *check));
         // The node that asks knows the subjects of these.
-        assert_eq!(absent.collect::<Vec<_>>(), ["zones", "epoch", "queues"]);
+        assert_eq!(
+            absent.collect::<Vec<_>>(),
+            ["zones", "epoch", "queues", "settings"]
+        );
         for check in ["alarms", "archive", "audit", "encryption"] {
             let found = findings.iter().find(|found| found.check == check).unwrap();
             assert!(

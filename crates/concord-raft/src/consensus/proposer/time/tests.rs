@@ -65,12 +65,30 @@ impl Node {
     }
 }
 
+#[test]
+fn i36_the_time_since_the_stop_counts_on_a_clock_that_is_ahead() {
+    const DAY: u64 = 24 * HOUR;
+    for (ahead, has_deadline, step) in [
+        (DAY, true, 99 * SECOND),
+        (DAY, false, 0),
+        // The last run had a wall clock of 1970.
+        (NOON, true, (DAY - 100 * SECOND) / 100 * 99),
+    ] {
+        let mut node = Node::new(NOON + 100 * SECOND);
+        node.time = LeaderTime::new(true, Millis::new(ahead));
+        node.deadline = has_deadline.then(|| Timestamp::new(NOON + DAY + SECOND));
+        node.sees(NOON + DAY, false);
+        node.leads(0);
+        assert_eq!((node.stamp(), node.resumes), (NOON + DAY + step, false));
+    }
+}
+
 /// I30: only a holder that may be alive gets the time back in which no node ran.
 #[test]
 fn the_time_off_extends_leases_unless_their_holders_have_ended() {
     for counts_downtime in [false, true] {
         let mut node = Node::new(NOON + HOUR);
-        node.time = LeaderTime::new(counts_downtime);
+        node.time = LeaderTime::new(counts_downtime, Millis::new(0));
         node.deadline = Some(Timestamp::new(NOON + 5 * SECOND));
         node.sees(NOON, false);
         node.leads(0);

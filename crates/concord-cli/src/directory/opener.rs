@@ -2,7 +2,7 @@
 //!
 //! A command that is not named here may write. A reader refuses every change, so a wrong entry loses no write.
 
-use concord_kv::interface::directory::Intent;
+use concord_kv::interface::directory::Opener;
 
 use crate::args::{
     AclCommand, BackupCommand, ClusterCommand, Command, Consistency, ElectionCommand, IndexCommand,
@@ -10,43 +10,25 @@ use crate::args::{
     TenantCommand, TokenCommand, UnderCluster,
 };
 
-const READ: Intent = Intent::Read { accepts_old: false };
-const READ_PAST: Intent = Intent::ReadPast { accepts_old: false };
+const READ: Opener = Opener::Read { accepts_old: false };
+const READ_PAST: Opener = Opener::ReadPast { accepts_old: false };
 
-/// What a command needs of a directory.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Purpose {
-    pub(super) intent: Intent,
-    /// Whether it may need the archive.
-    pub(super) reads_past: bool,
-    /// Whether it uses the location of the backups.
-    pub(super) uses_backups: bool,
+/// Returns whether a command may need the archive.
+pub(super) fn reads_past(command: &Command) -> bool {
+    read_args(command).is_some_and(is_past)
+        || matches!(
+            command,
+            Command::History(_) | Command::Changes(_) | Command::Diff(_)
+        )
+        || matches!(command, Command::Export(args) if args.revision.is_some() || args.at.is_some())
 }
 
-impl Purpose {
-    pub(super) const fn of_intent(intent: Intent) -> Self {
-        Self {
-            intent,
-            reads_past: false,
-            uses_backups: false,
-        }
-    }
-
-    pub(crate) fn of(command: &Command) -> Self {
-        Self {
-            intent: intent_of(command),
-            reads_past: read_args(command).is_some_and(is_past)
-                || matches!(
-                    command,
-                    Command::History(_) | Command::Changes(_) | Command::Diff(_)
-                )
-                || matches!(command, Command::Export(args) if args.revision.is_some() || args.at.is_some()),
-            uses_backups: matches!(
-                command,
-                Command::Backup(BackupCommand::List(_) | BackupCommand::Cleanup(_))
-            ) || matches!(command, Command::Backup(BackupCommand::Create(args)) if args.to.is_none()),
-        }
-    }
+/// Returns whether a command uses the location of the backups.
+pub(super) fn uses_backups(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Backup(BackupCommand::List(_) | BackupCommand::Cleanup(_))
+    ) || matches!(command, Command::Backup(BackupCommand::Create(args)) if args.to.is_none())
 }
 
 const fn is_past(read: &ReadArgs) -> bool {
@@ -71,27 +53,27 @@ fn read_args(command: &Command) -> Option<&ReadArgs> {
     clippy::wildcard_enum_match_arm,
     reason = "a new command may write until it is named here"
 )]
-fn intent_of(command: &Command) -> Intent {
+pub(crate) fn opener_of(command: &Command) -> Opener {
     if let Some(read) = read_args(command) {
         let accepts_old = read.consistency == Some(Consistency::Eventual) && read.max_staleness.is_none();
         return match is_past(read) {
-            true => Intent::ReadPast { accepts_old },
-            false => Intent::Read { accepts_old },
+            true => Opener::ReadPast { accepts_old },
+            false => Opener::Read { accepts_old },
         };
     }
     match command {
+        Command::Health(_) => Opener::Health,
         Command::Status(_)
         | Command::Ready(_)
-        | Command::Health(_)
         | Command::Members(_)
         | Command::Top(_)
         | Command::Audit(_)
-        | Command::Backup(BackupCommand::List(_) | BackupCommand::Restore(_))
-        | Command::Cluster(UnderCluster::Status(_) | UnderCluster::Members(_)) => Intent::Inspect,
+        | Command::Backup(BackupCommand::List(_))
+        | Command::Cluster(UnderCluster::Status(_) | UnderCluster::Members(_)) => Opener::Inspect,
         Command::Watch(_)
         | Command::Election(ElectionCommand::Observe { .. })
-        | Command::Registry(RegistryCommand::Watch { .. }) => Intent::Follow,
-        Command::Backup(BackupCommand::Create(args)) if args.to.is_some() => Intent::Backup {
+        | Command::Registry(RegistryCommand::Watch { .. }) => Opener::Follow,
+        Command::Backup(BackupCommand::Create(args)) if args.to.is_some() => Opener::Backup {
             accepts_old: args.consistency == Some(Consistency::Eventual),
         },
         Command::Export(args) if args.revision.is_some() || args.at.is_some() => READ_PAST,
@@ -126,7 +108,7 @@ fn intent_of(command: &Command) -> Intent {
         Command::Policy(command) | Command::Cluster(UnderCluster::Policy(command)) if only_reads(command) => {
             READ
         }
-        _ => Intent::Write,
+        _ => Opener::Command,
     }
 }
 

@@ -1,0 +1,274 @@
+//! Chooses the settings with which a process runs the node: its own declaration first, then those of the directory (I34).
+//!
+//! | process | its settings | continues |
+//! | --- | --- | --- |
+//! | a program with a declaration | its own | the audit log and the backups of `concord.toml`, if it has none |
+//! | a program with defaults, a guest | its own | all that the directory declares |
+//! | the server with `concord.toml` | that file | the audit log and the backups of another program, if it has none |
+//! | a command, a stand-in | only secrets, memory and timeout | all that the directory declares |
+
+use std::path::Path;
+
+use concord_raft::os::OsDisk;
+
+use super::Survey;
+use crate::backups::location;
+use crate::configuration::config::{AuditConfig, AuthMode, BackupConfig, Config};
+use crate::lifecycle::directory::Opener;
+use crate::lifecycle::directory::declared::has_file;
+use crate::lifecycle::directory::needs::{ARCHIVE_FOLDER, AuditNeeds, Needs};
+use crate::lifecycle::directory::record::Found;
+
+/// How a refusal continues if only a folder shows what the program needs.
+const UNRECORDED: &str = "and its last program has recorded no settings: start the program with this release";
+
+/// The settings from which a process can take the secrets that a record lacks.
+struct Secrets<'a> {
+    audit: Option<&'a AuditConfig>,
+    backup: BackupConfig,
+}
+
+impl<'a> Secrets<'a> {
+    fn of(own: &'a Config) -> Self {
+        let (file, mut backup) = (
+            own.settings_file.as_ref().map(|file| &file.config),
+            own.backup.clone(),
+        );
+        if let Some(file) = file {
+            if backup.encryption_key_file.is_none() && backup.encryption_key.is_none() {
+                backup.encryption_key.clone_from(&file.backup.encryption_key);
+            }
+            backup.s3 = backup.s3.or_else(|| file.backup.s3.clone());
+        }
+        Self {
+            audit: own.audit.as_ref().or(file.and_then(|file| file.audit.as_ref())),
+            backup,
+        }
+    }
+}
+
+impl Survey {
+    /// Sets the settings of the node. `own` are those with which the process has come.
+    pub(super) fn choose_settings(&mut self, own: &Config) {
+        let (opener, secrets) = (self.facts.opener, Secrets::of(own));
+        // A stand-in that creates the store has nobody to stand in for.
+        let creates = opener == Opener::Command && own.stands_in && !self.has_store;
+        let acts_as = match opener {
+            _ if own.is_on_demand && own.is_of_file() => self.as_server(&secrets),
+            Opener::Program => self.as_program(own, &secrets),
+            _ if creates => self.as_program(own, &secrets),
+            Opener::Guest => self.as_guest(own, &secrets),
+            Opener::Command
+            | Opener::Read { .. }
+            | Opener::ReadPast { .. }
+            | Opener::Backup { .. }
+            | Opener::Follow
+            | Opener::Inspect
+            | Opener::Health
+            | Opener::Browse => self.as_command(own, &secrets),
+        };
+        if own.is_on_demand && acts_as != Opener::Program {
+            // The other program may have an older release.
+            self.config.keeps_machine_version |= self.declared.other_program().is_some();
+        }
+        // I35: only a setting or a program changes the limit, and only in a process that has this memory.
+        let stated_bytes = self.stated_memory(own);
+        self.config.memory_bytes = stated_bytes.or(self.config.memory_bytes);
+        let standing = &mut self.config.standing;
+        standing.keeps_capacity = stated_bytes.is_none() && (own.is_on_demand || acts_as != Opener::Program);
+        (standing.opener, standing.is_takeover) = (acts_as, opener == Opener::Guest);
+        (standing.is_surveyed, standing.has_own_declaration) = (true, own.declares());
+        standing.settings_id = self.declared.file.as_ref().map(|file| file.id.clone());
+    }
+
+    /// Returns the memory that `concord.toml` states, if no other declaration comes first and this process has it.
+    fn stated_memory(&self, own: &Config) -> Option<u64> {
+        let is_declared_program = own.declares() && !own.is_on_demand && !self.facts.opener.is_command();
+        let is_overruled = is_declared_program || (self.declared.has_declared_program() && !own.is_on_demand);
+        let stated = self
+            .declared
+            .file
+            .as_ref()?
+            .memory_bytes
+            .filter(|_| !is_overruled)?;
+        self.facts
+            .memory_bytes
+            .is_none_or(|own| own >= stated)
+            .then_some(stated)
+    }
+
+    fn as_program(&mut self, own: &Config, secrets: &Secrets<'_>) -> Opener {
+        if own.is_on_demand || own.is_of_file() {
+            return Opener::Program;
+        }
+        if let Some(needs) = self.continued_by_defaults().filter(|_| !own.declares()) {
+            self.follow_record(&needs, secrets);
+            self.add_file(secrets);
+            return Opener::Guest;
+        }
+        self.add_file(secrets);
+        Opener::Program
+    }
+
+    /// Returns the declaration that a start with defaults must not end.
+    fn continued_by_defaults(&self) -> Option<Needs> {
+        let (data_dir, of_file) = (&self.config.data_dir, self.declared.of_file());
+        let is_in_force = |needs: &&Needs| {
+            // Deleting the file ends the declaration of the server. A copy begins without the locations of its original.
+            let is_of_original = needs.is_live_original_of(data_dir) && needs.locations().next().is_some();
+            needs.declares() && (!needs.is_on_demand || has_file(data_dir)) && !is_of_original
+        };
+        self.declared.first().filter(is_in_force).or(of_file).cloned()
+    }
+
+    fn as_server(&mut self, secrets: &Secrets<'_>) -> Opener {
+        if self.facts.opener == Opener::Command {
+            self.config.allow_new_cluster = false;
+            self.config.replace_damaged = false;
+        }
+        if let Some(program) = self.declared.other_program().cloned() {
+            self.add_lacking(&program, secrets);
+        }
+        self.facts.opener
+    }
+
+    fn as_guest(&mut self, own: &Config, secrets: &Secrets<'_>) -> Opener {
+        match self.declared.first().cloned() {
+            // Its declaration has waited for an owner that could not hand over.
+            Some(_) if own.declares() && !own.is_on_demand && !self.declared.has_declared_program() => {
+                self.add_file(secrets);
+            }
+            Some(needs) => {
+                self.follow_record(&needs, secrets);
+                self.add_file(secrets);
+                return Opener::Guest;
+            }
+            None if matches!(self.found, Found::Unusable(_)) => {}
+            None => self.follow_folders(own),
+        }
+        // Without a record, nothing says that the settings of a guest are not those of the program.
+        Opener::Program
+    }
+
+    fn as_command(&mut self, own: &Config, secrets: &Secrets<'_>) -> Opener {
+        let mut config = Config::at(&self.config.data_dir).shared();
+        config.request_timeout = own.request_timeout;
+        config.own_thread = own.own_thread;
+        config.is_on_demand = own.is_on_demand;
+        config.memory_bytes = own.memory_bytes;
+        config.temporary.clone_from(&own.temporary);
+        config.settings_file.clone_from(&own.settings_file);
+        config.allow_new_cluster = false;
+        config.replace_damaged = false;
+        config.keeps_machine_version = true;
+        self.config = config;
+        let Some(needs) = self.declared.first().cloned() else {
+            self.follow_folders(own);
+            return self.facts.opener;
+        };
+        self.follow_record(&needs, secrets);
+        self.add_file(secrets);
+        let config = &mut self.config;
+        config.value_bytes_max = needs.value_bytes_max;
+        config.log.segment_bytes = needs.segment_bytes;
+        if needs.requires_tokens {
+            config.auth = AuthMode::On;
+        }
+        config.backup.continuous |= needs.from_archive && config.standing.backups_gap.is_none();
+        self.facts.opener
+    }
+
+    /// Continues all that the settings of this process do not replace.
+    fn follow_record(&mut self, needs: &Needs, secrets: &Secrets<'_>) {
+        let config = &mut self.config;
+        // A larger process must accept no request that the program could not replay.
+        if needs.memory_bytes.is_some() && self.facts.memory_bytes > needs.memory_bytes {
+            config.memory_bytes = needs.memory_bytes.max(Some(crate::limits::MEMORY_BYTES_MIN));
+        }
+        if needs.files_in_memory {
+            config.files_in_memory.get_or_insert(true);
+        }
+        self.follow_audit(needs, secrets);
+        self.follow_backups(needs, secrets);
+    }
+
+    fn add_file(&mut self, secrets: &Secrets<'_>) {
+        if let Some(file) = self.declared.of_file().cloned() {
+            self.add_lacking(&file, secrets);
+        }
+    }
+
+    /// Continues a second declaration, but mixes no settings: its retention must not prune the folder of the first.
+    fn add_lacking(&mut self, needs: &Needs, secrets: &Secrets<'_>) {
+        if self.config.audit.is_none() && self.facts.audit_gap.is_none() {
+            self.follow_audit(needs, secrets);
+        }
+        if self.config.backup == BackupConfig::default() && self.config.standing.backups_gap.is_none() {
+            self.follow_backups(needs, secrets);
+        }
+    }
+
+    fn follow_audit(&mut self, needs: &Needs, secrets: &Secrets<'_>) {
+        let Some(audit) = &needs.audit else { return };
+        let here = needs.here(&self.config.data_dir);
+        let continued = match self.config.audit.clone() {
+            Some(of_guest) => audit.complete(of_guest, here),
+            None => audit.reach(secrets.audit, here),
+        };
+        match continued {
+            Ok(audit) => self.config.audit = Some(audit),
+            Err(gap) => self.facts.audit_gap = Some(gap),
+        }
+    }
+
+    fn follow_backups(&mut self, needs: &Needs, secrets: &Secrets<'_>) {
+        let config = &mut self.config;
+        let here = needs.here(&config.data_dir);
+        config.standing.key_id.clone_from(&needs.backup.key_id);
+        match needs
+            .backup
+            .complete(config.backup.clone(), &secrets.backup, here)
+        {
+            Ok(backup) => config.backup = backup,
+            Err(gap) => {
+                // A command that cannot make a scheduled backup leaves it to the next process that can.
+                let has_schedule = needs.backup.interval_ms.is_some() || config.backup.interval.is_some();
+                let is_needed = needs.backup.continuous
+                    || config.has_archive()
+                    || (has_schedule && !self.facts.opener.is_command());
+                self.facts.archive_gap = is_needed.then(|| gap.clone());
+                config.standing.backups_gap = Some(gap);
+            }
+        }
+    }
+
+    /// Follows what the folders of the directory show.
+    fn follow_folders(&mut self, own: &Config) {
+        let (config, is_command) = (&mut self.config, self.facts.opener.is_command());
+        let backups = names_in(&config.data_dir.join(location::DIRECTORY));
+        let has_audit = !names_in(&config.data_dir.join(AuditNeeds::DEFAULT_DIR)).is_empty();
+        if has_audit && config.audit.is_none() {
+            self.facts.audit_gap = Some(format!("it has an audit log (audit.enabled), {UNRECORDED}"));
+        }
+        if backups.iter().any(|name| name.starts_with(ARCHIVE_FOLDER)) && !config.has_archive() {
+            self.facts.archive_gap = Some(format!("it has an archive (backup.continuous), {UNRECORDED}"));
+            // For a reader.
+            config.backup.continuous = true;
+        }
+        // A key would mark a plain folder as encrypted, and a program without it could no longer write there.
+        if is_command && backups.iter().any(|name| name == "encrypted.marker") {
+            config.backup = BackupConfig {
+                continuous: config.backup.continuous,
+                encryption_key_file: own.backup.encryption_key_file.clone(),
+                encryption_key: own.backup.encryption_key.clone(),
+                ..BackupConfig::default()
+            };
+        }
+        // The program may have an archive elsewhere.
+        config.standing.keeps_log = is_command;
+    }
+}
+
+fn names_in(folder: &Path) -> Vec<String> {
+    concord_raft::ports::Disk::list(&OsDisk, folder).unwrap_or_default()
+}

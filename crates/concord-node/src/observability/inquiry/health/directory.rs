@@ -1,0 +1,125 @@
+//! The checks of a data directory on this machine: `settings`, and its backups and archive while no program runs.
+//!
+//! They concern only the node that is asked, so no member is asked for them.
+
+use std::time::Duration;
+
+use concord_core::ids::Revision;
+use concord_raft::os::OsClock;
+use concord_raft::ports::Clock as _;
+
+use super::HealthFinding;
+use super::HealthLevel::{self, Degraded, Warning};
+use super::checks::{Check, length};
+use crate::lifecycle::local::LocalNode;
+
+pub(super) const SETTINGS: &str = "settings";
+const BACKUPS: &str = "backups";
+const ARCHIVE: &str = "archive";
+
+/// What a node that only reads has found in the backups and the archive. Its own checks assume that it writes them.
+#[derive(Debug)]
+pub(crate) struct StoppedFiles(Vec<HealthFinding>);
+
+impl StoppedFiles {
+    /// Reads the newest backup and the archive completely. `archive_gap` says why this process does not see the archive.
+    pub(crate) async fn read(node: &LocalNode, archive_gap: Option<&str>) -> Self {
+        let (mut backups, mut archive) = (Check::new(BACKUPS), Check::new(ARCHIVE));
+        let revision = node.service().revision();
+        if let Some(gap) = archive_gap {
+            archive.add(Warning, "this command cannot read the archive".to_owned(), gap);
+        } else if let Some(past) = node.past() {
+            check_archive(past.read_newest().await, revision, &mut archive);
+        }
+        // The trial of the health check reports an error, and need not read the backup again.
+        if node.find_newest_backup().await.is_ok() {
+            match node.service().backups().interval() {
+                Some(interval) => check_schedule(node, interval, &mut backups).await,
+                None if archive.found.iter().any(|found| found.level == HealthLevel::Ok) => {
+                    backups.or_ok("no backup is scheduled; the continuous archive is intact".to_owned());
+                }
+                None => {}
+            }
+        }
+        Self([backups.found, archive.found].concat())
+    }
+}
+
+fn check_archive(read: Result<Revision, crate::error::Error>, revision: Revision, check: &mut Check) {
+    match read {
+        Ok(end) if end >= revision => {
+            check.or_ok(format!(
+                "the files of the archive are intact, and have revision {revision}"
+            ));
+        }
+        Ok(end) => check.add(
+            Warning,
+            format!("the archive ends with revision {end}, and the store has revision {revision}"),
+            "the next process that writes the directory completes it",
+        ),
+        Err(error) => check.add(
+            Degraded,
+            format!("the archive cannot restore the newest state: {error}"),
+            "run `concord backup create`, which also writes a new base, and check the directory or bucket",
+        ),
+    }
+}
+
+/// A backup of any age is good enough if it has the last revision.
+async fn check_schedule(node: &LocalNode, interval: Duration, check: &mut Check) {
+    let advice =
+        "run `concord backup create`. Scheduled backups are only made while a process runs the store";
+    let interval = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
+    let due = format!("one is due every {}", length(interval));
+    let Ok(Some(newest)) = node.newest_listed_backup().await else {
+        return check.add(Degraded, format!("there is no intact backup; {due}"), advice);
+    };
+    let age = OsClock.now().since(newest.created_at).get();
+    let message = format!("the newest backup is {} old", length(age));
+    if newest.revision >= node.service().revision() {
+        check.or_ok(format!("{message}, and has the last revision"));
+    } else if age > interval.saturating_mul(2) {
+        check.add(
+            Degraded,
+            format!("{message}, and lacks later writes; {due}"),
+            advice,
+        );
+    } else {
+        check.or_ok(format!("{message}; {due}"));
+    }
+}
+
+/// Adds the findings about the directory to those about the cluster.
+pub(super) async fn complete(node: &LocalNode, mut findings: Vec<HealthFinding>) -> Vec<HealthFinding> {
+    let stopped = node.running().stopped_files.get();
+    for found in stopped.iter().flat_map(|files| &files.0) {
+        replace(&mut findings, found.clone());
+    }
+    let Some(applied) = node.running().applied.get().cloned() else {
+        return findings;
+    };
+    let mut check = Check::new(SETTINGS);
+    let Ok(Some(problems)) = node.running().blocking(move || applied.problems()).await else {
+        return findings;
+    };
+    for problem in problems {
+        let level = if problem.lacks_safeguard {
+            Degraded
+        } else {
+            Warning
+        };
+        check.add(level, problem.message, &problem.advice);
+    }
+    check.or_ok("all declared settings apply".to_owned());
+    findings.extend(check.found);
+    findings
+}
+
+/// Replaces the verdict of a check on the whole cluster. The problems of its member stay, and then nothing is `ok`.
+fn replace(findings: &mut Vec<HealthFinding>, found: HealthFinding) {
+    let at = findings.iter().position(|other| other.check == found.check);
+    findings.retain(|other| other.check != found.check || other.node_id.is_some());
+    if found.level != HealthLevel::Ok || findings.iter().all(|other| other.check != found.check) {
+        findings.insert(at.unwrap_or(findings.len()), found);
+    }
+}
