@@ -5,7 +5,9 @@ import fcntl
 import os
 import shutil
 import signal
+import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -212,6 +214,59 @@ def test_a_start_that_is_killed_is_repeated(db, directory, victim):
     os.kill(server if victim == "server" else starter, signal.SIGKILL)
     os.close(lock)
     assert call.result(PATIENCE) == 1
+
+
+def is_lock_free(directory):
+    command = ["concord", "--dir", directory, "--timeout", "60s", "lock", "job", "--wait", "0s", "--", "true"]
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
+@pytest.mark.parametrize("is_alive", [True, False])
+def test_a_lock_outlasts_its_server_exactly_while_its_holder_lives(script, directory, is_alive):
+    holder = script('with db.lock("job", ttl=6):\n    print("held")\n    input()')
+    assert holder.line() == "held"
+    with frozen(holder.pid):
+        kill_program(directory)
+        if not is_alive:
+            holder.kill()
+        expired = time.monotonic() + 7
+        wait_for(lambda: time.monotonic() > expired)
+        assert is_lock_free(directory) != is_alive
+
+
+def test_a_script_ends_only_after_the_backup_that_is_due(script, directory):
+    directory.mkdir()
+    (directory / "concord.toml").write_text("backup.interval = '1h'")
+    script('db.put("key", 1)').result()
+    kill_program(directory)
+    assert len(list(directory.glob("backups/*.backup"))) == 1
+
+
+def test_a_client_with_more_memory_replaces_a_small_server(db, script, directory):
+    script('db.put("key", 1)').result()
+    subprocess.run(["concord", "serve", directory, "--stop"], check=True)
+    limit = "import resource\nresource.setrlimit(resource.RLIMIT_DATA, (256 << 20, 256 << 20))"
+    small = script('print(db.get("key"))\ninput()\nprint(db.get("key"))', before=limit)
+    assert small.line() == "1"
+    first = program_of(directory)
+    assert db.get("key") == 1
+    assert program_of(directory) != first
+    second = program_of(directory)
+    small.proceed()
+    assert small.result() == "1"
+    assert program_of(directory) == second
+
+
+def test_a_handle_does_not_continue_on_an_empty_store_after_a_move(db, directory, tmp_path):
+    db.put("key", 1)
+    server = program_of(directory)
+    directory.rename(tmp_path / "moved")
+    wait_for(lambda: not is_running(server))
+    with pytest.raises(concord_kv.OpenError, match="was moved"):
+        db.get("key")
+    assert not directory.exists()
+    (tmp_path / "moved").rename(directory)
+    assert db.get("key") == 1
 
 
 def test_from_env_needs_exactly_one_store(db, directory, remote, node, monkeypatch):

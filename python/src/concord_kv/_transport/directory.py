@@ -1,5 +1,6 @@
 """A data directory, which the program `concord` serves on a socket in it."""
 
+import atexit
 import contextlib
 import os
 import socket
@@ -11,17 +12,24 @@ from .._drivers import Driver
 from .._errors import OpenError
 from . import program
 from .connection import Connection, Timeouts
+from .presence import Presence, running_server
 
 _SOCKET = "http.sock"
 _ADDRESS_BYTES_MAX = 100
 _DESCRIPTORS = "/proc/self/fd"
 _START_POLL_SECONDS = 0.02
 _NOT_SERVED = (FileNotFoundError, NotADirectoryError, ConnectionRefusedError)
+_HEADERS = "host: localhost\r\n"
+_HOLDS_LOCK = "x-concord-holds-lock: 1\r\n"
+_FINISH = b"POST /finish HTTP/1.0\r\n\r\n"
+# The server answers each second while it works.
+_FINISH_SILENCE_SECONDS = 5
+_FINISH_REQUESTS_MAX = 600
 
 
 class Directory:
     base_path = ""
-    headers = "host: localhost\r\n"
+    headers = _HEADERS
     is_remote = False
 
     def __init__(self, path: str) -> None:
@@ -31,12 +39,20 @@ class Directory:
         self.name = os.path.realpath(path if os.path.isdir(path) else os.path.expanduser(path))
         # By process id, because a fork can copy a lock while it is held.
         self._starting: dict[int, threading.Lock] = {}
+        self._presence = Presence(self.name)
+        # The start of the last server that the installed program has been compared with.
+        self._compared: object = ""
+
+    def close(self) -> None:
+        """Ends the sign of life of a handle that holds no lease any more."""
+        self._presence.end()
 
     async def connect(self, driver: Driver, timeouts: Timeouts) -> Connection:
         """Starts the program if none serves. Of the callers of one handle, only one does that."""
         starting = self._starting.setdefault(os.getpid(), threading.Lock())
         while True:
             with contextlib.suppress(*_NOT_SERVED):
+                await self._replace_server(driver, timeouts)
                 return await self._connect(driver, timeouts)
             if starting.acquire(blocking=False):
                 try:
@@ -46,13 +62,31 @@ class Directory:
             await driver.sleep(min(_START_POLL_SECONDS, timeouts.next_wait()))
 
     async def _start_and_connect(self, driver: Driver, timeouts: Timeouts) -> Connection:
+        if self._presence.has_moved() and not os.path.exists(f"{self.name}/identity"):
+            message = f"{self.name} was moved while this handle was open: move it back, or open its new path"
+            raise OpenError("open_failed", message)
         failure = await program.serve(self.name, driver, timeouts)
+        self._compared = (running_server(self.name) or {}).get("start")
         try:
             return await self._connect(driver, timeouts)
         except _NOT_SERVED:
             if failure:
                 raise failure from None
             raise
+
+    async def _replace_server(self, driver: Driver, timeouts: Timeouts) -> None:
+        """Lets `concord serve` decide, once for each server that may be older or may lack memory."""
+        server = running_server(self.name)
+        start = (server or {}).get("start")
+        if start == self._compared:
+            return
+        if server is None:
+            # Only a server of release 0.7.0 accepts this. Without any, the start reports its errors.
+            (await self._connect(driver, timeouts)).close()
+        self._compared = start
+        with contextlib.suppress(OpenError):
+            if server is None or (server.get("is_detached") and program.may_replace(server)):
+                await program.serve(self.name, driver, timeouts)
 
     async def _connect(self, driver: Driver, timeouts: Timeouts) -> Connection:
         connection = Connection(driver, socket.socket(socket.AF_UNIX))
@@ -62,6 +96,8 @@ class Directory:
         except PermissionError as error:
             message = f"cannot use {self.name}: {error.strerror}; run as a user who may write to that directory"
             raise OpenError("open_failed", message) from error
+        self.headers = _HEADERS + (_HOLDS_LOCK if self._presence.show() else "")
+        _used.add(self.name)
         return connection
 
 
@@ -80,3 +116,28 @@ def _short_path(directory: str) -> Iterator[str]:
         with tempfile.TemporaryDirectory() as private:
             os.symlink(directory, f"{private}/data")
             yield f"{private}/data"
+
+
+_used: set[str] = set()
+
+
+@atexit.register
+def _wait_for_overdue_work() -> None:
+    """A container ends the server with this process, so the backups and snapshots that are due must exist first."""
+    for directory in _used.copy():
+        # A service does not end with its clients.
+        if (running_server(directory) or {}).get("is_detached"):
+            with contextlib.suppress(OSError):
+                any(_is_finished(directory) for _ in range(_FINISH_REQUESTS_MAX))
+
+
+def _is_finished(directory: str) -> bool:
+    with socket.socket(socket.AF_UNIX) as connection, _short_path(directory) as path:
+        connection.settimeout(_FINISH_SILENCE_SECONDS)
+        connection.connect(f"{path}/{_SOCKET}")
+        connection.sendall(_FINISH)
+        with connection.makefile("rb") as answer:
+            return b" 202 " not in answer.readline()
+
+
+os.register_at_fork(after_in_child=_used.clear)
