@@ -105,7 +105,8 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
     assert!(!dir.exists());
     let db = Concord::open(config(dir)).await.unwrap();
     let first = db.put("k", "one").await.unwrap().revision;
-    let _held = db.lock("report").acquire().await.unwrap();
+    // The commands block the runtime that renews it.
+    let _held = db.lock("report").ttl(PATIENCE * 10).acquire().await.unwrap();
     ok(dir, "put k two");
     assert_eq!(db.get("k").await.unwrap().data.unwrap().text(), Some("two"));
     ok(dir, &format!("rollback k --to-revision {first} --yes"));
