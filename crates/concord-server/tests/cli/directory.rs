@@ -1,6 +1,11 @@
 //! `--dir` and `concord console`, against a program that serves no HTTP.
 
+mod control;
+mod manual;
+mod openers;
+mod rules;
 mod serve;
+mod server;
 mod stand_in;
 
 use std::io::{BufRead as _, BufReader};
@@ -29,6 +34,18 @@ fn ok(dir: &Path, line: &str) -> String {
     let output = run(dir, line);
     assert!(output.status.success(), "{line}: {}", stderr(&output));
     stdout(&output).to_owned()
+}
+
+fn json(dir: &Path, line: &str) -> Value {
+    serde_json::from_str(&ok(dir, &format!("{line} --output json"))).unwrap()
+}
+
+fn limit(dir: &Path) -> Value {
+    let status = json(dir, "status");
+    status
+        .pointer("/storage/size/limit_bytes")
+        .cloned()
+        .unwrap_or_default()
 }
 
 #[track_caller]
@@ -88,7 +105,8 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
     assert!(!dir.exists());
     let db = Concord::open(config(dir)).await.unwrap();
     let first = db.put("k", "one").await.unwrap().revision;
-    let _held = db.lock("report").acquire().await.unwrap();
+    // The commands block the runtime that renews it.
+    let _held = db.lock("report").ttl(PATIENCE * 10).acquire().await.unwrap();
     ok(dir, "put k two");
     assert_eq!(db.get("k").await.unwrap().data.unwrap().text(), Some("two"));
     ok(dir, &format!("rollback k --to-revision {first} --yes"));

@@ -4,6 +4,7 @@ mod backups;
 mod checks;
 mod choice;
 mod clock;
+mod directory;
 mod encryption;
 mod epoch;
 mod queues;
@@ -36,6 +37,7 @@ use tokio::time::Instant;
 pub(super) use self::checks::is_older;
 use self::choice::Choice;
 pub(super) use self::choice::choice;
+pub(crate) use self::directory::StoppedFiles;
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
 pub(super) use self::routine::spawn;
@@ -277,7 +279,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         cluster.members.push((member, answers.vitals));
     }
     cluster.queues = queues::look(node, &cluster).await;
-    let findings = cluster.findings();
+    let findings = directory::complete(node, cluster.findings()).await;
     let level = findings.iter().map(|found| found.level).max();
     let health = Health {
         level: level.unwrap_or(HealthLevel::Ok),
