@@ -50,7 +50,7 @@ mod watcher;
 mod node;
 mod remote;
 #[cfg(feature = "embedded")]
-pub(crate) mod shared;
+mod serving;
 
 pub mod access;
 mod clock;
@@ -63,11 +63,7 @@ mod call;
 mod condition;
 mod convert;
 mod job_calls;
-#[cfg(feature = "embedded")]
-mod local;
 mod operation;
-#[cfg(feature = "embedded")]
-pub mod report;
 pub(crate) mod request_memory;
 pub(crate) mod retried;
 mod turns;
@@ -98,6 +94,12 @@ pub use self::query::{CountQuery, DeleteWhere, DeletedWhere, ExplainQuery, Query
 pub use self::read::{Exists, Get, GetDoc, GetSettings, GetTtl, History, HistoryEntries};
 pub use self::recovery::{Archived, ChooseCluster, RecoverCluster};
 pub use self::scan::{Page, Scan};
+#[cfg(feature = "embedded")]
+use self::serving::local;
+#[cfg(feature = "embedded")]
+pub use self::serving::report;
+#[cfg(feature = "embedded")]
+pub(crate) use self::serving::shared;
 pub use self::subscription::{
     AckSubscription, Acked, Consume, CreateSubscription, DeleteSubscription, GetSubscription,
     ListSubscriptions, ResetSubscription, SubscriptionInfo,

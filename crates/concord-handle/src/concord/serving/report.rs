@@ -30,11 +30,11 @@ pub use self::health::{ClusterHealth, ComparedCluster};
 pub use self::holders::{HOLDERS_MAX, LeaseHolder, NameBody, NamesAnswer, all_keys, name_of};
 pub use self::restore::{ProgressAnswer, RestoredAnswer};
 pub use self::status::{MemberBody, MembersAnswer, SizeBody, StatusAnswer, VotersAnswer};
-use super::call::{self, REPORT};
 use super::local::Local;
 use super::local::serve::malformed;
-use super::remote::decode;
-use super::{Answered, Concord, by_backend};
+use crate::concord::call::{self, REPORT};
+use crate::concord::remote::decode;
+use crate::concord::{Answered, Concord, by_backend};
 use crate::error::{Error, ErrorKind};
 use crate::recipe_name::Kind;
 
@@ -249,7 +249,7 @@ async fn backup(node: &LocalNode, consistency: ReadConsistency) -> Result<(Strin
 }
 
 /// Answers the call of a remote handle.
-pub(super) async fn serve(local: Local, mut input: Input<'_>) -> Result<Answered, Error> {
+pub(in crate::concord) async fn serve(local: Local, mut input: Input<'_>) -> Result<Answered, Error> {
     let plan = local.read_plan_from(&mut input).map_err(malformed)?;
     let report = Report::read(&mut input).map_err(malformed)?;
     input.end().map_err(malformed)?;

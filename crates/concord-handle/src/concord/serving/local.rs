@@ -1,10 +1,10 @@
 //! What the node in this process does for each call, of its own handle or of a remote one.
 
 mod access;
-pub(super) mod consumer;
+pub(in crate::concord) mod consumer;
 mod cut_off;
 mod index;
-pub(super) mod jobs;
+pub(in crate::concord) mod jobs;
 mod key_pages;
 mod keys;
 mod lease;
@@ -14,23 +14,23 @@ mod past;
 mod query;
 mod restored;
 mod scan;
-pub(super) mod serve;
-pub(super) mod tenants;
+pub(in crate::concord) mod serve;
+pub(in crate::concord) mod tenants;
 mod undo;
-pub(super) mod users;
+pub(in crate::concord) mod users;
 mod watch;
 
 use std::ops::Deref;
 
 use concord_node::LocalNode;
 
-use super::Operation;
 use crate::answer::Answer;
+use crate::concord::Operation;
 use crate::error::Error;
 
 /// A node with the methods that answer calls.
 #[derive(Clone, Debug)]
-pub(super) struct Local(pub(super) LocalNode);
+pub(in crate::concord) struct Local(pub(in crate::concord) LocalNode);
 
 /// A read of a view.
 type Reading<'a, T> = Operation<'a, Result<Answer<T>, Error>>;

@@ -39,8 +39,8 @@ use self::directory::Directory;
 pub use self::intent::Intent;
 use self::search::{Found, Search};
 pub use self::upload::GuestUpload;
-pub(super) use self::upload::path_of_upload;
-use super::{Backend, Concord};
+pub(in crate::concord) use self::upload::path_of_upload;
+use crate::concord::{Backend, Concord};
 use crate::error::Error;
 use crate::os;
 
@@ -62,7 +62,7 @@ struct Progress {
 
 /// The guest behind the handles with one token.
 #[derive(Debug)]
-pub(super) struct GuestHandle {
+pub(in crate::concord) struct GuestHandle {
     guest: Arc<Guest>,
     caller: Caller,
     /// The embedded handle for this caller, after a takeover.
@@ -70,7 +70,7 @@ pub(super) struct GuestHandle {
 }
 
 impl GuestHandle {
-    pub(super) fn with_token(&self, token: &str) -> Self {
+    pub(in crate::concord) fn with_token(&self, token: &str) -> Self {
         Self {
             guest: Arc::clone(&self.guest),
             caller: Caller::showing(token),
@@ -79,7 +79,7 @@ impl GuestHandle {
     }
 
     /// Returns the embedded handle, once this process runs the node and that has all that `calls` has seen.
-    pub(super) fn local(&self, calls: &Calls) -> Option<&Concord> {
+    pub(in crate::concord) fn local(&self, calls: &Calls) -> Option<&Concord> {
         self.local.get().or_else(|| {
             let node = self.guest.progress.node.get()?;
             let local = || node.on_behalf_of(self.caller.clone()).into();
@@ -88,12 +88,12 @@ impl GuestHandle {
     }
 
     /// Ends the connection, or stops the node of this process.
-    pub(super) async fn stop(&self) -> Result<(), Error> {
+    pub(in crate::concord) async fn stop(&self) -> Result<(), Error> {
         self.guest.must_stop.send_replace(true);
         self.guest.progress.ended.wait().await.1.clone()
     }
 
-    pub(super) async fn stopped(&self) -> StopReason {
+    pub(in crate::concord) async fn stopped(&self) -> StopReason {
         self.guest.progress.ended.wait().await.0.clone()
     }
 }
@@ -151,7 +151,7 @@ impl Concord {
         self.node().ok().cloned().or_else(interim)
     }
 
-    pub(super) fn guest(&self) -> Option<&GuestHandle> {
+    pub(in crate::concord) fn guest(&self) -> Option<&GuestHandle> {
         match &self.0 {
             Backend::Local(_) => None,
             Backend::Remote(remote) => remote.guest.as_deref().map(|guest| &**guest),
@@ -160,7 +160,7 @@ impl Concord {
 }
 
 /// Opens a shared directory as its owner or as a guest.
-pub(super) fn open(config: Config) -> BoxFuture<'static, Result<Concord, OpenError>> {
+pub(in crate::concord) fn open(config: Config) -> BoxFuture<'static, Result<Concord, OpenError>> {
     let opener = match config.stands_in || stands_in(&config) {
         true => Opener::Command,
         false => Opener::Program,
