@@ -43,7 +43,7 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   test --long [CRATE]       the slow tests, most of which run many processes
   test --doc [CRATE] [FILTER]
                             the examples in the documentation and in the manual
-  test python [FILTER] [--program PATH]
+  test python [FILTER] [--program PATH] [--python PATH]
                             the tests of the Python package, and without FILTER also mypy
   ci [--after-tests]        every gate: the tests, then what else CI checks
   check [CRATE]             the fast half: tidy, deps, fmt, ruff, clippy

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from ._drivers import Driver, Operation
 from ._settings import Settings
 from ._transport.call import Call
+from ._transport.directory import Directory
 from ._transport.messages import Request
 from ._transport.pool import Held, Pool
 from ._transport.scope import Scope
@@ -73,7 +74,12 @@ class Client:
     async def close(self) -> None:
         pool = self.pool()
         pool.close()
-        await self.release(pool.leases.copy())
+        try:
+            await self.release(pool.leases.copy())
+        finally:
+            for endpoint in pool.endpoints:
+                if isinstance(endpoint, Directory):
+                    endpoint.close()
 
     async def _revoke(self, leases: list[Held], timeout: float | None) -> bool:
         timeout = timeout or min(self.settings.timeout, HURRIED_SECONDS)
