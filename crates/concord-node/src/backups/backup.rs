@@ -27,7 +27,6 @@ pub use self::restore::access::AccessChanges;
 #[doc(hidden)]
 pub use self::restore::access::policy_of;
 pub use self::restore::{RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup};
-pub(super) use self::schedule::Schedule;
 pub(crate) use self::schedule::schedule;
 pub use crate::backups::archive::ArchiveStatus;
 use crate::backups::archive::Past;

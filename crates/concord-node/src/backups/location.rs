@@ -10,9 +10,9 @@ use concord_raft::Node;
 use concord_raft::backup::BackupRepository;
 use concord_raft::os::OsClock;
 use concord_raft::ports::Clock;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::backups::archive::{Past, Plan};
-use crate::backups::backup::Schedule;
 use crate::backups::restricted::Restricted;
 use crate::configuration::settings::standing::Standing;
 use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
@@ -33,8 +33,8 @@ pub struct BackupPlace {
     /// The directory for them in the data directory, where plain files do no harm.
     private: PathBuf,
     interval: Option<std::time::Duration>,
-    /// The state of the schedule, once that runs.
-    pub(super) schedule: OnceLock<Arc<tokio::sync::Mutex<Schedule>>>,
+    /// Makes the schedule look at the backups now, once it runs. It drops the inner sender afterwards.
+    pub(super) schedule: OnceLock<mpsc::Sender<oneshot::Sender<()>>>,
     pub(crate) counts: BackupCounts,
     pub(crate) is_bucket: bool,
     /// Whether the backups are inside the data directory.

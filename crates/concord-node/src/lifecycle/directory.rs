@@ -28,7 +28,6 @@ mod survey;
 mod unused;
 
 pub use self::access::{LastOwner, Refusal};
-pub(crate) use self::applied::Applied;
 pub use self::applied::lacking_safeguards;
 pub use self::copy::accept_move;
 pub use self::custody::open;

@@ -5,6 +5,7 @@
 
 mod cluster;
 pub(crate) mod comparisons;
+pub(crate) mod directory_facts;
 mod engine;
 pub(crate) mod latest;
 mod overdue;

@@ -5,7 +5,6 @@
 //! backup deleted or damaged makes the schedule look again at once. It replaces such a backup at most once in each
 //! interval, because a job may move every backup away.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use concord_raft::StopReason;
 use concord_raft::backup::NewestBackup;
 use concord_raft::os::OsClock;
 use concord_raft::ports::Clock as _;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::{BackupInfo, Backups, KeepBackups};
@@ -41,31 +40,32 @@ pub(crate) fn schedule(concord: &LocalNode, config: &BackupConfig) {
         count: config.keep_count,
         days: config.keep_days,
     };
-    let schedule = Arc::new(Mutex::new(Schedule::new(every, keep)));
-    let backups = concord.service().backups();
-    backups.schedule.get_or_init(|| Arc::clone(&schedule));
+    let (ask, asked) = mpsc::channel(1);
+    concord.service().backups().schedule.get_or_init(|| ask);
     // A weak reference: the schedule does not keep the node running.
     let node = concord.downgrade();
     let stopped = concord.service().node().stopped();
-    tokio::spawn(run(schedule, node, stopped));
+    tokio::spawn(run(Schedule::new(every, keep), asked, node, stopped));
 }
 
 async fn run(
-    schedule: Arc<Mutex<Schedule>>,
+    mut schedule: Schedule,
+    mut asked: mpsc::Receiver<oneshot::Sender<()>>,
     node: WeakNode,
     mut stopped: watch::Receiver<Option<StopReason>>,
 ) {
     loop {
-        let pause = schedule.lock().await.until_look();
-        tokio::select! {
+        let waiter = tokio::select! {
             biased;
             _ = stopped.wait_for(Option::is_some) => return,
-            () = tokio::time::sleep(pause) => {}
-        }
+            Some(waiter) = asked.recv() => Some(waiter),
+            () = tokio::time::sleep(schedule.until_look()) => None,
+        };
         let Some(concord) = node.upgrade() else {
             return;
         };
-        schedule.lock().await.look(&concord).await;
+        schedule.look(&concord).await;
+        drop((concord, waiter));
     }
 }
 
@@ -112,13 +112,14 @@ impl LocalNode {
         };
         let age = |backup: BackupInfo| Duration::from_millis(OsClock.now().since(backup.created_at).get());
         if listed.ok().flatten().is_none_or(|newest| age(newest) >= every) {
-            schedule.lock().await.look(self).await;
+            let (waiter, looked) = oneshot::channel();
+            drop(schedule.send(waiter).await);
+            drop(looked.await);
         }
     }
 }
 
-#[derive(Debug)]
-pub(in crate::backups) struct Schedule {
+struct Schedule {
     every: Duration,
     keep: KeepBackups,
     /// When to check the backups next.

@@ -1,6 +1,7 @@
 //! Compares the settings with which a node runs with all that its directory declares. What differs is never silent (I34).
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::SettingsFile;
 use super::copy::copy_of;
@@ -9,12 +10,14 @@ use super::needs::Needs;
 use super::record::{Found, absolute, root_of};
 use super::server::ServerRecord;
 use crate::configuration::config::Config;
+use crate::lifecycle::local::LocalNode;
+use crate::lifecycle::local::directory_facts::Problem;
 
 const RESTART: &str = "run `concord serve --restart` on the directory. Clients keep their locks";
 
 /// The settings of a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Applied {
+pub(super) struct Applied {
     data_dir: PathBuf,
     /// `None`: the node only reads, and so applies nothing.
     settings: Option<Needs>,
@@ -24,15 +27,6 @@ pub(crate) struct Applied {
     /// Whether the process is `concord start` with `concord.toml` as its own file, which it reads again on SIGHUP.
     reloads: bool,
     is_server: bool,
-}
-
-/// A declaration that does not apply.
-#[derive(Debug)]
-pub(crate) struct Problem {
-    /// Whether the directory is without backups, an archive, an audit log or encryption because of it.
-    pub(crate) lacks_safeguard: bool,
-    pub(crate) message: String,
-    pub(crate) advice: String,
 }
 
 impl Applied {
@@ -53,8 +47,14 @@ impl Applied {
         }
     }
 
+    /// Lets the health check of `node` ask for the problems.
+    pub(super) fn show_to(self, node: &LocalNode) {
+        let problems = &node.running().problems;
+        problems.get_or_init(|| Arc::new(move || self.problems()));
+    }
+
     /// Returns what does not apply. `None` if only the owner has a say in the directory. Blocks.
-    pub(crate) fn problems(&self) -> Option<Vec<Problem>> {
+    pub(super) fn problems(&self) -> Option<Vec<Problem>> {
         let declared = Declarations::of(&self.data_dir, &Found::read(&root_of(&self.data_dir)), None);
         let (guests, server) = (
             GuestDeclaration::all(&self.data_dir),

@@ -24,8 +24,8 @@ use super::{Opener, presence};
 use crate::error::Error;
 use crate::lifecycle::compose::open_with;
 use crate::lifecycle::local::LocalNode;
+use crate::lifecycle::local::directory_facts::StoppedFiles;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
-use crate::observability::inquiry::health::StoppedFiles;
 use crate::surroundings::Surroundings;
 
 /// Which state a reader shows.
@@ -100,7 +100,7 @@ impl Survey {
         let around = InMemory(Arc::new(OverlayDisk::new(Arc::new(OsDisk))));
         let (applied, ahead) = (Applied::new(&config, None), config.standing.clock_ahead);
         let node = open_with(config, Arc::new(around)).await?;
-        node.running().applied.get_or_init(|| applied);
+        applied.show_to(&node);
         if let Some(store) = usage_of(node.service().node()) {
             self.learn(store);
         }

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OnceCell, oneshot, watch};
 use tokio::task::JoinHandle;
 
+use super::directory_facts::{Problems, StoppedFiles};
 use super::latest::Latest;
 use crate::configuration::certificates::Certificates;
 use crate::configuration::settings::temporary::Temporary;
@@ -78,10 +79,10 @@ pub struct Running {
     pub(crate) after_stop: Mutex<Option<AfterStop>>,
     /// Whether the stop first finishes overdue work.
     pub(crate) finishes_overdue: AtomicBool,
-    /// The settings with which the node runs in a directory of this machine.
-    pub(crate) applied: OnceLock<crate::lifecycle::directory::Applied>,
+    /// Compares the settings of the node with those that its directory on this machine declares.
+    pub(crate) problems: OnceLock<Problems>,
     /// What a node that only reads has found out for the health check.
-    pub(crate) stopped_files: OnceLock<crate::observability::inquiry::health::StoppedFiles>,
+    pub(crate) stopped_files: OnceLock<StoppedFiles>,
 }
 
 impl fmt::Debug for Running {
@@ -130,7 +131,7 @@ impl Running {
             temporary,
             after_stop: Mutex::new(None),
             finishes_overdue: AtomicBool::new(false),
-            applied: OnceLock::new(),
+            problems: OnceLock::new(),
             stopped_files: OnceLock::new(),
         }
     }

@@ -37,7 +37,6 @@ use tokio::time::Instant;
 pub(super) use self::checks::is_older;
 use self::choice::Choice;
 pub(super) use self::choice::choice;
-pub(crate) use self::directory::StoppedFiles;
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
 pub(super) use self::routine::spawn;

@@ -243,6 +243,7 @@ fn i35_a_server_lifts_the_soft_limits_and_the_score_of_its_starter() {
     assert!(own > 0 || read("oom_score_adj").trim() == "0");
 }
 
+/// I36.
 #[tokio::test]
 async fn i36_every_owner_extends_leases_exactly_while_a_client_may_live() {
     let root = tempfile::tempdir().unwrap();

@@ -115,16 +115,10 @@ impl Keeper {
             has_old_socket: !config.is_on_demand && server::has_invisible_clients(&self.data_dir),
         });
         self.refresh(kept, Some(node.service().node()));
-        for problem in node
-            .running()
-            .applied
-            .get_or_init(|| applied)
-            .problems()
-            .into_iter()
-            .flatten()
-        {
+        for problem in applied.problems().into_iter().flatten() {
             tracing::warn!("{}: {}", problem.message, problem.advice);
         }
+        applied.show_to(node);
     }
 
     /// Returns the program of the directory from this start on. `own` are the needs of this node.

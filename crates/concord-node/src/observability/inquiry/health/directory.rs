@@ -11,41 +11,36 @@ use concord_raft::ports::Clock as _;
 use super::HealthFinding;
 use super::HealthLevel::{self, Degraded, Warning};
 use super::checks::{Check, length};
+use crate::error::Error;
 use crate::lifecycle::local::LocalNode;
+use crate::lifecycle::local::directory_facts::StoppedFiles;
 
 pub(super) const SETTINGS: &str = "settings";
 const BACKUPS: &str = "backups";
 const ARCHIVE: &str = "archive";
 
-/// What a node that only reads has found in the backups and the archive. Its own checks assume that it writes them.
-#[derive(Debug)]
-pub(crate) struct StoppedFiles(Vec<HealthFinding>);
-
-impl StoppedFiles {
-    /// Reads the newest backup and the archive completely. `archive_gap` says why this process does not see the archive.
-    pub(crate) async fn read(node: &LocalNode, archive_gap: Option<&str>) -> Self {
-        let (mut backups, mut archive) = (Check::new(BACKUPS), Check::new(ARCHIVE));
-        let revision = node.service().revision();
-        if let Some(gap) = archive_gap {
-            archive.add(Warning, "this command cannot read the archive".to_owned(), gap);
-        } else if let Some(past) = node.past() {
-            check_archive(past.read_newest().await, revision, &mut archive);
-        }
-        // The trial of the health check reports an error, and need not read the backup again.
-        if node.find_newest_backup().await.is_ok() {
-            match node.service().backups().interval() {
-                Some(interval) => check_schedule(node, interval, &mut backups).await,
-                None if archive.found.iter().any(|found| found.level == HealthLevel::Ok) => {
-                    backups.or_ok("no backup is scheduled; the continuous archive is intact".to_owned());
-                }
-                None => {}
-            }
-        }
-        Self([backups.found, archive.found].concat())
+/// Returns the findings of a node that only reads. Its other checks assume that it writes the backups and the archive.
+fn check_stopped(node: &LocalNode, files: &StoppedFiles) -> Vec<HealthFinding> {
+    let (mut backups, mut archive) = (Check::new(BACKUPS), Check::new(ARCHIVE));
+    let revision = node.service().revision();
+    if let Some(gap) = &files.archive_gap {
+        archive.add(Warning, "this command cannot read the archive".to_owned(), gap);
+    } else if let Some(read) = &files.archive {
+        check_archive(read.as_ref().copied(), revision, &mut archive);
     }
+    if files.are_backups_read {
+        match node.service().backups().interval() {
+            Some(interval) => check_schedule(files, revision, interval, &mut backups),
+            None if archive.found.iter().any(|found| found.level == HealthLevel::Ok) => {
+                backups.or_ok("no backup is scheduled; the continuous archive is intact".to_owned());
+            }
+            None => {}
+        }
+    }
+    [backups.found, archive.found].concat()
 }
 
-fn check_archive(read: Result<Revision, crate::error::Error>, revision: Revision, check: &mut Check) {
+fn check_archive(read: Result<Revision, &Error>, revision: Revision, check: &mut Check) {
     match read {
         Ok(end) if end >= revision => {
             check.or_ok(format!(
@@ -66,17 +61,17 @@ fn check_archive(read: Result<Revision, crate::error::Error>, revision: Revision
 }
 
 /// A backup of any age is good enough if it has the last revision.
-async fn check_schedule(node: &LocalNode, interval: Duration, check: &mut Check) {
+fn check_schedule(files: &StoppedFiles, revision: Revision, interval: Duration, check: &mut Check) {
     let advice =
         "run `concord backup create`. Scheduled backups are only made while a process runs the store";
     let interval = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
     let due = format!("one is due every {}", length(interval));
-    let Ok(Some(newest)) = node.newest_listed_backup().await else {
+    let Some((created_at, saved)) = files.newest_backup else {
         return check.add(Degraded, format!("there is no intact backup; {due}"), advice);
     };
-    let age = OsClock.now().since(newest.created_at).get();
+    let age = OsClock.now().since(created_at).get();
     let message = format!("the newest backup is {} old", length(age));
-    if newest.revision >= node.service().revision() {
+    if saved >= revision {
         check.or_ok(format!("{message}, and has the last revision"));
     } else if age > interval.saturating_mul(2) {
         check.add(
@@ -92,14 +87,14 @@ async fn check_schedule(node: &LocalNode, interval: Duration, check: &mut Check)
 /// Adds the findings about the directory to those about the cluster.
 pub(super) async fn complete(node: &LocalNode, mut findings: Vec<HealthFinding>) -> Vec<HealthFinding> {
     let stopped = node.running().stopped_files.get();
-    for found in stopped.iter().flat_map(|files| &files.0) {
-        replace(&mut findings, found.clone());
+    for found in stopped.iter().flat_map(|files| check_stopped(node, files)) {
+        replace(&mut findings, found);
     }
-    let Some(applied) = node.running().applied.get().cloned() else {
+    let Some(compare) = node.running().problems.get().cloned() else {
         return findings;
     };
     let mut check = Check::new(SETTINGS);
-    let Ok(Some(problems)) = node.running().blocking(move || applied.problems()).await else {
+    let Ok(Some(problems)) = node.running().blocking(move || compare()).await else {
         return findings;
     };
     for problem in problems {

@@ -1,0 +1,52 @@
+//! What a node knows about its directory on this machine. The health check judges it.
+
+use std::sync::Arc;
+
+use concord_core::ids::{Revision, Timestamp};
+
+use super::LocalNode;
+use crate::error::Error;
+
+/// A declaration that does not apply.
+#[derive(Debug)]
+pub(crate) struct Problem {
+    /// Whether the directory is without backups, an archive, an audit log or encryption because of it.
+    pub(crate) lacks_safeguard: bool,
+    pub(crate) message: String,
+    pub(crate) advice: String,
+}
+
+/// Returns the declarations that do not apply. `None` if only the owner has a say in the directory. Blocks.
+pub(crate) type Problems = Arc<dyn Fn() -> Option<Vec<Problem>> + Send + Sync>;
+
+/// What a node that only reads has found in the backups and the archive.
+#[derive(Debug)]
+pub(crate) struct StoppedFiles {
+    /// Why this process does not see the archive.
+    pub(crate) archive_gap: Option<String>,
+    /// The last revision of the archive, if there is one.
+    pub(crate) archive: Option<Result<Revision, Error>>,
+    /// Whether the search for the newest backup has ended without an error.
+    pub(crate) are_backups_read: bool,
+    /// The time and the revision of the newest intact backup.
+    pub(crate) newest_backup: Option<(Timestamp, Revision)>,
+}
+
+impl StoppedFiles {
+    /// Reads the newest backup and the archive completely.
+    pub(crate) async fn read(node: &LocalNode, archive_gap: Option<&str>) -> Self {
+        let archive = match node.past().filter(|_| archive_gap.is_none()) {
+            Some(past) => Some(past.read_newest().await),
+            None => None,
+        };
+        // The trial of the health check reports an error, and need not read the backup again.
+        let are_backups_read = node.find_newest_backup().await.is_ok();
+        let newest = node.newest_listed_backup().await.ok().flatten();
+        Self {
+            archive_gap: archive_gap.map(str::to_owned),
+            archive,
+            are_backups_read,
+            newest_backup: newest.map(|backup| (backup.created_at, backup.revision)),
+        }
+    }
+}
