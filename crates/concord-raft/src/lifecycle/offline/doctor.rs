@@ -225,7 +225,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         } else if name.starts_with(SAVED_PREFIX) {
             let what = "kept by a recovery; you can remove it when the new cluster works";
             found.note(Severity::Note, &path, None, what);
-        } else if !OURS.contains(&name.as_str()) && !is_of_sharing(&name) {
+        } else if !OURS.contains(&name.as_str()) && !is_of_sharing(name) {
             found.note(Severity::Note, &path, None, "not part of a data directory");
         }
     }

@@ -173,7 +173,9 @@ fn only_a_plan_or_the_new_id_chooses_between_a_successor_and_a_longer_log() {
 #[test]
 fn an_earlier_attempt_that_has_only_changed_a_token_keeps_its_files() {
     let later = [successor(2, attempt(2, &[1]), 9, 900)];
-    let unchanged = successor(1, attempt(1, &[]), 9, 900);
+    let unchanged = with(successor(1, attempt(1, &[]), 9, 900), |details| {
+        details.is_held = true
+    });
     assert!(next_start(inputs(&unchanged, &later)).is_some());
     let changed = with_facts(unchanged, |facts| facts.definitions = 1);
     assert!(next_start(inputs(&changed, &later)).is_none());
