@@ -97,6 +97,20 @@ def test_a_cancelled_job_is_told_and_cannot_complete(db, mail):
     assert db.get("sent") is None
 
 
+def test_a_cancelled_job_is_not_logged_as_a_failure(db, mail, caplog):
+    caplog.set_level("INFO", logger="concord_kv")
+
+    @mail.worker(ttl=PATIENCE)
+    def send(job):
+        mail.cancel(job.id)
+        job.complete()
+
+    mail.enqueue(None)
+    with working(db):
+        wait_for(lambda: "was cancelled" in caplog.text)
+    assert "has failed" not in caplog.text
+
+
 WAITING_WORKER = """
     import signal, time
     signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -8,7 +8,7 @@ import sys
 import traceback
 from types import FrameType, TracebackType
 
-from .._errors import GiveUp, Wait
+from .._errors import GiveUp, Lost, Wait
 from .._log import log
 from .._operations import ends
 from .._operations.claims import Claim
@@ -32,7 +32,9 @@ def conclude(claim: Claim, error: BaseException | None, attempts: int) -> End | 
     if isinstance(error, GiveUp):
         _log_failure(claim, "has given up", True, error)
         return ends.death(_text(error))
-    _log_failure(claim, "has failed", claim.attempt >= attempts, error)
+    # The report of the end logs that a job was cancelled.
+    if not (isinstance(error, Lost) and claim.is_lost):
+        _log_failure(claim, "has failed", claim.attempt >= attempts, error)
     return ends.failure("".join(traceback.format_exception_only(error)))
 
 
