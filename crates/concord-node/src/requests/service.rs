@@ -220,6 +220,11 @@ impl Service {
         self.views.load().view.revision()
     }
 
+    /// Returns the revision of the last write of a client. In later ones, keys have only expired.
+    pub(crate) fn last_write(&self) -> Revision {
+        Store::contents_of(&self.views.load().view).written
+    }
+
     /// Returns whether the store rejects new data, as far as this node knows.
     pub fn is_store_full(&self) -> bool {
         self.views.peek(|latest| latest.view.size().is_full())

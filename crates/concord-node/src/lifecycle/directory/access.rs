@@ -125,7 +125,7 @@ pub(super) fn why_not_own(facts: &Facts) -> Option<Refusal> {
     }
     let gap = facts.audit_gap.as_ref().or(facts.archive_gap.as_ref())?;
     refused(format!(
-        "{gap}. With `shared`, this also works while the program runs"
+        "{gap}. A command also works while the program runs with the setting `shared`"
     ))
 }
 

@@ -299,6 +299,23 @@ async fn i37_commands_finish_snapshots_and_scheduled_backups_and_health_checks_t
     pass(3).await;
     assert!(health(dir, "backups").1.contains("has the last revision"));
 
+    // A server that is killed leaves its last writes out of the archive.
+    let (complete, earlier) = (root.path().join("complete"), root.path().join("earlier"));
+    copy(backups, &earlier);
+    ok(dir, "put k later");
+    fs::rename(backups, &complete).unwrap();
+    fs::rename(&earlier, backups).unwrap();
+    let (code, archive) = health(dir, "archive");
+    assert!(code == 1 && archive.contains("lacks the writes"), "{archive}");
+    fs::remove_dir_all(backups).unwrap();
+    fs::rename(&complete, backups).unwrap();
+    assert!(health(dir, "archive").1.starts_with("ok"));
+
+    let unfinished = &root.path().join("unfinished");
+    fs::create_dir(unfinished).unwrap();
+    fs::write(unfinished.join("restoring"), "").unwrap();
+    fails(unfinished, "get k", "a restore into it has not finished");
+
     for (path, mut bytes) in files(backups) {
         let middle = bytes.len() / 2;
         bytes.iter_mut().skip(middle).for_each(|byte| *byte = !*byte);

@@ -90,10 +90,12 @@ impl Directory {
     }
 
     pub(super) fn no_store(&self) -> OpenError {
-        self.error(
-            OpenErrorKind::Config,
-            "it has no store, and a command creates none: check the path",
-        )
+        let reason = if node_files(&self.0, &OsDisk).join("restoring").exists() {
+            "a restore into it has not finished: if that does not run any more, delete the directory and restore again"
+        } else {
+            "it has no store, and a command creates none: check the path"
+        };
+        self.error(OpenErrorKind::Config, reason)
     }
 
     pub(super) fn path(&self) -> &Path {

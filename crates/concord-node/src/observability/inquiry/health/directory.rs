@@ -22,7 +22,7 @@ const ARCHIVE: &str = "archive";
 /// Returns the findings of a node that only reads. Its other checks assume that it writes the backups and the archive.
 fn check_stopped(node: &LocalNode, files: &StoppedFiles) -> Vec<HealthFinding> {
     let (mut backups, mut archive) = (Check::new(BACKUPS), Check::new(ARCHIVE));
-    let revision = node.service().revision();
+    let revision = node.service().last_write();
     if let Some(gap) = &files.archive_gap {
         archive.add(Warning, "this command cannot read the archive".to_owned(), gap);
     } else if let Some(read) = &files.archive {
@@ -44,13 +44,13 @@ fn check_archive(read: Result<Revision, &Error>, revision: Revision, check: &mut
     match read {
         Ok(end) if end >= revision => {
             check.or_ok(format!(
-                "the files of the archive are intact, and have revision {revision}"
+                "the files of the archive are intact, and have revision {end}"
             ));
         }
         Ok(end) => check.add(
-            Warning,
-            format!("the archive ends with revision {end}, and the store has revision {revision}"),
-            "the next process that writes the directory completes it",
+            Degraded,
+            format!("the archive ends with revision {end}, and lacks the writes up to revision {revision}"),
+            "run `concord backup create`. Any other process that writes the directory also completes the archive",
         ),
         Err(error) => check.add(
             Degraded,
