@@ -266,9 +266,13 @@ async fn a_restarted_node_continues_its_log_and_another_has_none() {
     assert_eq!((report.events, report.files), (2, 3));
     db.shutdown().await.unwrap();
 
-    let db = Concord::open(Config::at(dir.path()).http("127.0.0.1:0"))
-        .await
-        .unwrap();
+    // I34: a start with defaults ends no declaration.
+    let defaults = || Config::at(dir.path()).http("127.0.0.1:0");
+    let db = Concord::open(defaults()).await.unwrap();
+    assert!(db.audit().status().unwrap().enabled);
+    db.shutdown().await.unwrap();
+
+    let db = Concord::open(defaults().declared()).await.unwrap();
     assert!(!db.audit().status().unwrap().enabled);
     let (status, answer) = get(&db, "").await;
     assert_eq!(
