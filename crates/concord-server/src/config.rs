@@ -228,6 +228,13 @@ impl Config {
         concord_kv::Config::temporary().into()
     }
 
+    /// Makes these settings replace the recorded ones, even if they are defaults: see [`concord_kv::Config::declared`].
+    #[must_use]
+    pub fn declared(mut self) -> Self {
+        self.node.is_declared = true;
+        self
+    }
+
     /// Adds an HTTP listener at `listen` (`host:port`) with the defaults of [`HttpConfig::new`].
     #[must_use]
     pub fn http(self, listen: impl Into<String>) -> Self {
