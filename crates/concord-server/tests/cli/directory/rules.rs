@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use concord_kv::config::AuditConfig;
@@ -265,6 +265,18 @@ async fn i36_every_owner_extends_leases_exactly_while_a_client_may_live() {
     drop(living);
 }
 
+/// Returns the files that the folder had. The folder itself stays the same.
+fn replace_files(folder: &Path, new: Vec<(PathBuf, Vec<u8>)>) -> Vec<(PathBuf, Vec<u8>)> {
+    let old = files(folder);
+    for (path, _) in &old {
+        fs::remove_file(path).unwrap();
+    }
+    for (path, bytes) in new {
+        fs::write(path, bytes).unwrap();
+    }
+    old
+}
+
 #[tokio::test]
 async fn i37_commands_finish_snapshots_and_scheduled_backups_and_health_checks_them() {
     let root = tempfile::tempdir().unwrap();
@@ -300,15 +312,12 @@ async fn i37_commands_finish_snapshots_and_scheduled_backups_and_health_checks_t
     assert!(health(dir, "backups").1.contains("has the last revision"));
 
     // A server that is killed leaves its last writes out of the archive.
-    let (complete, earlier) = (root.path().join("complete"), root.path().join("earlier"));
-    copy(backups, &earlier);
+    let earlier = files(backups);
     ok(dir, "put k later");
-    fs::rename(backups, &complete).unwrap();
-    fs::rename(&earlier, backups).unwrap();
+    let complete = replace_files(backups, earlier);
     let (code, archive) = health(dir, "archive");
     assert!(code == 1 && archive.contains("lacks the writes"), "{archive}");
-    fs::remove_dir_all(backups).unwrap();
-    fs::rename(&complete, backups).unwrap();
+    replace_files(backups, complete);
     assert!(health(dir, "archive").1.starts_with("ok"));
 
     let unfinished = &root.path().join("unfinished");
