@@ -30,7 +30,7 @@ impl Sources {
         place.cloned().unwrap_or(Place::Code)
     }
 
-    /// Returns whether somebody has written a file of settings, or has turned a safeguard on or off.
+    /// Returns whether there is a configuration file, or backups, archive or audit log are set explicitly.
     fn declare(&self) -> bool {
         let is_safeguard = |key: &str| {
             ["audit.", "auth.", "backup."]

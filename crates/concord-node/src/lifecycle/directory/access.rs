@@ -50,7 +50,7 @@ pub(super) struct Facts {
     pub(super) unwritable: Option<String>,
     /// The user who could not use the files that this process creates.
     pub(super) other_user: Option<u32>,
-    /// Whether the process is `concord serve`, whose user and memory are those of whoever has started it.
+    /// Whether the process is `concord serve`, which inherits its user and memory limit from its parent.
     pub(super) is_on_demand: bool,
     /// Why the declaration of this process cannot apply to this directory.
     pub(super) conflict: Option<String>,
