@@ -30,7 +30,7 @@ impl Sources {
         place.cloned().unwrap_or(Place::Code)
     }
 
-    /// Returns whether there is a configuration file, or backups, archive or audit log are set explicitly.
+    /// Returns whether there is a configuration file, or an explicit setting for audit, authentication or backups.
     fn declare(&self) -> bool {
         let is_safeguard = |key: &str| {
             ["audit.", "auth.", "backup."]
