@@ -113,7 +113,7 @@ impl Survey {
             });
         }
         if self.config.standing.opener == Opener::Health && self.member_by().is_none() {
-            let files = StoppedFiles::read(&node, self.archive_gap()).await;
+            let files = StoppedFiles::read(&node, self.gaps()).await;
             node.running().stopped_files.get_or_init(|| files);
         }
         Ok(node)

@@ -19,6 +19,7 @@ use super::record::{self, Found, Usage};
 use super::{Opener, copy, unused};
 use crate::configuration::config::Config;
 use crate::os;
+use crate::lifecycle::local::directory_facts::Gaps;
 
 const FROM_ARCHIVE: &str = "cluster.from_archive";
 const PEERS: &str = "peers";
@@ -207,6 +208,17 @@ impl Survey {
     pub fn archive_gap(&self) -> Option<&str> {
         let gap = self.config.standing.backups_gap.as_deref();
         gap.filter(|_| self.facts.archive_gap.is_some())
+    }
+
+    pub(super) fn gaps(&self) -> Gaps {
+        let backups_gap = self.config.standing.backups_gap.clone();
+        let mut declared = self.declared.named();
+        let has_schedule = declared.any(|(_, needs)| needs.backup.interval_ms.is_some());
+        Gaps {
+            archive: self.archive_gap().map(str::to_owned),
+            scheduled_backups: backups_gap.filter(|_| has_schedule),
+            audit: self.facts.audit_gap.clone(),
+        }
     }
 }
 

@@ -19,11 +19,18 @@ pub(crate) struct Problem {
 /// Returns the declarations that do not apply. `None` if only the owner has a say in the directory. Blocks.
 pub(crate) type Problems = Arc<dyn Fn() -> Option<Vec<Problem>> + Send + Sync>;
 
+/// Why this process does not see the files of each safeguard that the directory declares.
+#[derive(Debug)]
+pub(crate) struct Gaps {
+    pub(crate) archive: Option<String>,
+    pub(crate) scheduled_backups: Option<String>,
+    pub(crate) audit: Option<String>,
+}
+
 /// What a node that only reads has found in the backups and the archive.
 #[derive(Debug)]
 pub(crate) struct StoppedFiles {
-    /// Why this process does not see the archive.
-    pub(crate) archive_gap: Option<String>,
+    pub(crate) gaps: Gaps,
     /// The last revision of the archive, if there is one.
     pub(crate) archive: Option<Result<Revision, Error>>,
     /// Whether the search for the newest backup has ended without an error.
@@ -34,8 +41,8 @@ pub(crate) struct StoppedFiles {
 
 impl StoppedFiles {
     /// Reads the newest backup and the archive completely.
-    pub(crate) async fn read(node: &LocalNode, archive_gap: Option<&str>) -> Self {
-        let archive = match node.past().filter(|_| archive_gap.is_none()) {
+    pub(crate) async fn read(node: &LocalNode, gaps: Gaps) -> Self {
+        let archive = match node.past().filter(|_| gaps.archive.is_none()) {
             Some(past) => Some(past.read_newest().await),
             None => None,
         };
@@ -43,7 +50,7 @@ impl StoppedFiles {
         let are_backups_read = node.find_newest_backup().await.is_ok();
         let newest = node.newest_listed_backup().await.ok().flatten();
         Self {
-            archive_gap: archive_gap.map(str::to_owned),
+            gaps,
             archive,
             are_backups_read,
             newest_backup: newest.map(|backup| (backup.created_at, backup.revision)),

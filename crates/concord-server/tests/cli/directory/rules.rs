@@ -338,6 +338,37 @@ async fn i37_commands_finish_snapshots_and_scheduled_backups_and_health_checks_t
 }
 
 #[tokio::test]
+async fn i37_health_fails_while_nothing_runs_and_a_declared_folder_is_lost_or_replaced() {
+    let cases = [
+        ("interval = '1h'", &["backups"][..]),
+        ("continuous = true", &["archive"]),
+        ("interval = '1h'\ncontinuous = true", &["backups", "archive"]),
+    ];
+    for (settings, checks) in cases {
+        let root = tempfile::tempdir().unwrap();
+        let [dir, backups, away] = &["data", "backups", "away"].map(|name| root.path().join(name));
+        declare(dir, &format!("[backup]\ndir = '../backups'\n{settings}"));
+        let server = Server::start(dir);
+        server.ask_visibly("POST kv/n/increment", "value");
+        server.end_with_container().await;
+        let assert_degraded = || {
+            for check in checks {
+                let (code, found) = health(dir, check);
+                assert!(code == 1 && found.contains("degraded"), "{settings}: {found}");
+            }
+        };
+        assert_eq!(health(dir, "backups").0, 0, "{settings}");
+        fs::rename(backups, away).unwrap();
+        assert_degraded();
+        // Like a mount point without its volume.
+        fs::create_dir(backups).unwrap();
+        assert_degraded();
+        fs::rename(away, backups).unwrap();
+        assert_eq!(health(dir, "backups").0, 0, "{settings}");
+    }
+}
+
+#[tokio::test]
 async fn i37_the_end_of_a_container_leaves_the_backup_and_the_archive_complete() {
     let root = tempfile::tempdir().unwrap();
     let [dir, backups] = &["data", "backups"].map(|name| root.path().join(name));

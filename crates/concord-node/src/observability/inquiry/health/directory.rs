@@ -18,17 +18,25 @@ use crate::lifecycle::local::directory_facts::StoppedFiles;
 pub(super) const SETTINGS: &str = "settings";
 const BACKUPS: &str = "backups";
 const ARCHIVE: &str = "archive";
+const AUDIT: &str = "audit";
 
 /// Returns the findings of a node that only reads. Its other checks assume that it writes the backups and the archive.
 fn check_stopped(node: &LocalNode, files: &StoppedFiles) -> Vec<HealthFinding> {
     let (mut backups, mut archive) = (Check::new(BACKUPS), Check::new(ARCHIVE));
     let revision = node.service().last_write();
-    if let Some(gap) = &files.archive_gap {
-        archive.add(Warning, "this command cannot read the archive".to_owned(), gap);
+    // A lost folder looks like one that this process lacks. Neither shows that the store can be restored.
+    if let Some(gap) = &files.gaps.archive {
+        archive.add(Degraded, "this command cannot read the archive".to_owned(), gap);
     } else if let Some(read) = &files.archive {
         check_archive(read.as_ref().copied(), revision, &mut archive);
     }
-    if files.are_backups_read {
+    if let Some(gap) = &files.gaps.scheduled_backups {
+        backups.add(
+            Degraded,
+            "this command cannot read the scheduled backups".to_owned(),
+            gap,
+        );
+    } else if files.are_backups_read {
         match node.service().backups().interval() {
             Some(interval) => check_schedule(files, revision, interval, &mut backups),
             None if archive.found.iter().any(|found| found.level == HealthLevel::Ok) => {
@@ -37,7 +45,11 @@ fn check_stopped(node: &LocalNode, files: &StoppedFiles) -> Vec<HealthFinding> {
             None => {}
         }
     }
-    [backups.found, archive.found].concat()
+    let mut audit = Check::new(AUDIT);
+    if let Some(gap) = &files.gaps.audit {
+        audit.add(Warning, "this command cannot check the audit log".to_owned(), gap);
+    }
+    [backups.found, archive.found, audit.found].concat()
 }
 
 fn check_archive(read: Result<Revision, &Error>, revision: Revision, check: &mut Check) {
