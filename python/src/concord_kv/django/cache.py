@@ -1,0 +1,168 @@
+"""A cache for Django: set `BACKEND` to `"concord_kv.django.cache.Cache"`, and `LOCATION` to the URI of a store.
+
+Its keys belong to a tenant, whose quota bounds it. Errors of the store pass, so an outage never looks like a miss.
+"""
+
+import functools
+import re
+from collections.abc import Iterable, Mapping
+from datetime import timedelta
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.exceptions import ImproperlyConfigured
+
+from .. import _settings
+from .._client import Client
+from .._drivers import Driver, Operation, T
+from .._drivers.threads import Threads, finish
+from .._errors import Error
+from .._times import seconds
+from .._transport.call import Call
+from .._transport.messages import Request
+from .._transport.scope import Scope
+from ._entries import MISSING, Entries, encode
+from ._tenant import Tenant
+
+__all__ = ["Cache"]
+
+_TENANT_DEFAULT = "django-cache"
+_is_tenant_id = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,120}").fullmatch
+_MAX_BYTES = range(1024, 2**63)
+# The longest TTL of the store is 100 years.
+_TTL_SECONDS_MAX = 100 * 365 * 86400
+
+
+class _PatientClient(Client):
+    """Waits if the tenant has a limit of requests. Callers of a cache expect no such error."""
+
+    def call(self, request: Request, scope: Scope | None = None, driver: Driver | None = None) -> Call:
+        request.outlasts_throttling = True
+        return super().call(request, scope, driver)
+
+
+@functools.lru_cache(maxsize=64)
+def _open(uri: str, tenant_id: str, max_bytes: int | None) -> Entries:
+    """Django makes a `Cache` for each thread, greenlet or request. They share their connections."""
+    try:
+        client = _PatientClient(_settings.of_uri(uri), Threads(), fails_fast=True)
+    except ValueError as error:
+        raise ImproperlyConfigured(f"LOCATION of the cache: {error}") from None
+    return Entries(client, Tenant(client, tenant_id, max_bytes))
+
+
+class Cache(BaseCache):
+    """Stores each entry under one key. Django documents the methods.
+
+    Args:
+        location: The URI of the store.
+        params: The settings of the cache. Its `OPTIONS` are `TENANT` and `MAX_BYTES`. Others are ignored.
+    """
+
+    def __init__(self, location: str, params: dict[str, Any]) -> None:
+        super().__init__(params)
+        options = params.get("OPTIONS", {})
+        tenant_id = options.get("TENANT", _TENANT_DEFAULT)
+        max_bytes = options.get("MAX_BYTES")
+        if not isinstance(location, str):
+            raise ImproperlyConfigured('LOCATION of the cache must be one URI, such as "concord://a:4000,b:4000"')
+        if not isinstance(tenant_id, str) or not _is_tenant_id(tenant_id):
+            raise ImproperlyConfigured(
+                "TENANT of the cache must have 1 to 121 of the characters A-Z a-z 0-9 _ - . @, "
+                "and begin with a letter or digit"
+            )
+        if max_bytes is not None and (type(max_bytes) is not int or max_bytes not in _MAX_BYTES):
+            raise ImproperlyConfigured(f"MAX_BYTES of the cache must be an int of at least {_MAX_BYTES.start}")
+        self._entries = _open(location, tenant_id, max_bytes)
+
+    def _run(self, operation: Operation[T]) -> T:
+        try:
+            return finish(operation)
+        except Error as error:
+            if error.code == "forbidden":
+                raise self._entries.tenant.explain(error) from None
+            raise
+
+    def _key(self, key: Any, version: int | None) -> str:
+        return self._entries.key(self.make_and_validate_key(key, version))
+
+    def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> float | None:
+        """Returns the seconds that an entry lasts: 0 if it is not stored, and None if it does not expire."""
+        if timeout is DEFAULT_TIMEOUT:
+            timeout = self.default_timeout
+        if timeout is None:
+            return None
+        if isinstance(timeout, timedelta):
+            timeout = timeout.total_seconds()
+        elif not isinstance(timeout, int):
+            # Django's cache for Redis also takes a Decimal, or the text of a variable.
+            timeout = float(timeout)
+        return None if timeout > _TTL_SECONDS_MAX else seconds(float(max(timeout, 0)))
+
+    def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
+        value = self._run(self._entries.get(self._key(key, version)))
+        return default if value is MISSING else value
+
+    def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
+        names = {self._key(key, version): key for key in keys}
+        return {names[key]: value for key, value in self._run(self._entries.get_many(list(names))).items()}
+
+    def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
+        self._set([(key, value)], timeout, version)
+
+    def set_many(
+        self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> list[Any]:
+        return self._set(data.items(), timeout, version)
+
+    def _set(self, items: Iterable[tuple[Any, Any]], timeout: Any, version: int | None) -> list[Any]:
+        named = {self._key(key, version): (key, encode(value)) for key, value in items}
+        ttl = self.get_backend_timeout(timeout)
+        if ttl == 0:
+            self._run(self._entries.delete_many(list(named)))
+            return []
+        failed = self._run(self._entries.set_many({key: stored for key, (_, stored) in named.items()}, ttl))
+        return [named[key][0] for key in failed]
+
+    def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+        key, stored, ttl = self._key(key, version), encode(value), self.get_backend_timeout(timeout)
+        if ttl == 0:
+            return not self._run(self._entries.exists(key))
+        return self._run(self._entries.add(key, stored, ttl))
+
+    def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+        key, ttl = self._key(key, version), self.get_backend_timeout(timeout)
+        return self._run(self._entries.delete(key) if ttl == 0 else self._entries.touch(key, ttl))
+
+    def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        total: int = self._run(self._entries.increment(self._key(key, version), delta))
+        if total is MISSING:
+            raise ValueError(f"Key '{key}' not found")
+        return total
+
+    def delete(self, key: Any, version: int | None = None) -> bool:
+        return self._run(self._entries.delete(self._key(key, version)))
+
+    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
+        self._run(self._entries.delete_many([self._key(key, version) for key in keys]))
+
+    def clear(self) -> None:
+        self._run(self._entries.clear())
+
+    # Django's own versions of these go key by key, and its `aincr` is not atomic. They need a thread like the others,
+    # because pickling a query set uses the database.
+
+    async def aincr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        return await sync_to_async(self.incr)(key, delta, version)
+
+    async def aget_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
+        return await sync_to_async(self.get_many)(keys, version)
+
+    async def aset_many(
+        self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> list[Any]:
+        return await sync_to_async(self.set_many)(data, timeout, version)
+
+    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
+        await sync_to_async(self.delete_many)(keys, version)
