@@ -67,6 +67,31 @@ def mail(db):
     return db.queue("mail")
 
 
+@pytest.fixture(scope="session")
+def celery_site(tmp_path_factory):
+    import celery_workers
+
+    import concord_kv.celery  # noqa: F401
+
+    site = tmp_path_factory.mktemp("site")
+    celery_workers.install_entry_points(site)
+    sys.path.append(str(site))
+    return site
+
+
+@pytest.fixture
+def shop(directory, tmp_path, celery_site):
+    """Creates an application of Celery. Without a URI, it uses the test's directory."""
+    from celery_workers import Shop
+
+    with contextlib.ExitStack() as shops:
+
+        def create(uri=f"concord://{directory}", **settings):
+            return shops.enter_context(contextlib.closing(Shop(uri, tmp_path, celery_site, **settings)))
+
+        yield create
+
+
 @pytest.fixture
 def dead_address():
     with reserved_address() as address:

@@ -2,8 +2,10 @@
 
 import contextlib
 import http.client
+import os
 import re
 import signal
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -56,6 +58,14 @@ def test_the_example_of_a_test_passes(pytester, monkeypatch):
     monkeypatch.chdir(pytester.path)
     pytester.runpytest_subprocess("-p", "concord_kv.pytest_plugin").assert_outcomes(passed=1)
     assert not (pytester.path / "data").exists()
+
+
+def test_the_first_task_of_the_page_on_celery_runs(celery_site, tmp_path, monkeypatch):
+    (tmp_path / "tasks.py").write_text(examples("docs/guide/celery.md")[0])
+    worker, caller = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/guide/celery.md").read_text(), re.DOTALL)[:2]
+    monkeypatch.setenv("PYTHONPATH", str(celery_site), prepend=os.pathsep)
+    with Script([f"import os\nos.system({worker!r})"]):
+        assert subprocess.check_output(caller, shell=True, text=True, timeout=PATIENCE) == "5\n"
 
 
 def order(address):

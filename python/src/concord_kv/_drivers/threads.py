@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Generic
 
-from . import Operation, T, TimedOut, refuse_generator
+from . import Flag, Operation, T, TimedOut, refuse_generator
 
 _POLL_MS_MAX = 2**31 - 1
 
@@ -64,7 +64,7 @@ class _Channel(Generic[T]):
 
 
 class Threads:
-    def flag(self) -> _Flag:
+    def flag(self) -> Flag:
         return _Flag()
 
     def channel(self) -> _Channel[Any]:

@@ -49,10 +49,10 @@ class Claimer:
         self._unanswered: Call | None = None
         self._sent_at = 0.0
 
-    async def claim(self, count: int) -> list[Claim]:
-        """Waits a while for up to `count` jobs. It raises only an error that will not pass."""
+    async def claim(self, count: int, waits: bool = True) -> list[Claim]:
+        """Claims up to `count` jobs, and may wait a while for one. It raises only an error that will not pass."""
         try:
-            claims = await self._claim(count, waits=True)
+            claims = await self._claim(count, waits)
         except Error as error:
             await self._recover(error)
             return []

@@ -8,6 +8,7 @@ from typing import Any
 
 from .._client import HURRIED_SECONDS, Client
 from .._drivers import Driver
+from .._drivers.native import native_threads
 from .._drivers.threads import Threads, finish
 from .._errors import Error, Lost, OutcomeUnknown, is_forgotten
 from .._times import steady_clock
@@ -20,11 +21,11 @@ from .outages import Outage
 
 
 class WorkerLease(Lease):
-    """A thread renews it, also under asyncio. So a job that blocks the loop keeps its claim."""
+    """A thread renews it, also under asyncio and gevent. So a job that blocks the loop keeps its claim."""
 
     def __init__(self, client: Client, queue: str, worker: Fields, requested_at: float) -> None:
         path = f"{queues.path(queue)}/workers/{worker['worker']}"
-        super().__init__(client, Threads(), f"the worker of {queue!r}", path, worker["ttl_ms"], requested_at)
+        super().__init__(client, native_threads(), f"the worker of {queue!r}", path, worker["ttl_ms"], requested_at)
         self.queue = queue
         # The store returns a job to the queue if renewals omit its claim.
         self.claims: dict[str, Claim] = {}

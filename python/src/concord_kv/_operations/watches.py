@@ -13,7 +13,7 @@ from .._values import Fields, decode_key, decode_value, integer, text
 from .outages import Outage
 
 # This also bounds how long a silent server delays a watch.
-_POLL_SECONDS = 5
+POLL_SECONDS = 5
 
 
 class Watcher:
@@ -52,16 +52,24 @@ class Watcher:
         outage = Outage(self._scope.pause, "a watch")
         while not self._events:
             try:
-                await self._poll(_POLL_SECONDS)
+                await self._poll(POLL_SECONDS)
                 outage.end()
             except Unavailable as error:
                 await outage.pause(error)
 
     async def _poll(self, wait: float) -> None:
-        path = f"/watch?{urlencode(self._query)}&wait={encode_duration(wait or 0.001)}"
-        page = await self._client.send(Request("GET", path, wait=wait), self._scope)
-        self._events.extend([_decode(event) for event in page["events"]])
-        self._query["after"] = page["position"]
+        self._events.extend(await poll(self._client, self._query, wait, self._scope))
+
+
+async def poll(
+    client: Client, query: Fields, wait: float, scope: Scope | None = None, timeout: float | None = None
+) -> list[Event]:
+    """Returns the next page of events, and moves the field `after` of the query past it."""
+    path = f"/watch?{urlencode(query)}&wait={encode_duration(wait or 0.001)}"
+    page = await client.send(Request("GET", path, wait=wait, timeout=timeout), scope)
+    events = [_decode(event) for event in page["events"]]
+    query["after"] = page["position"]
+    return events
 
 
 def _decode(fields: Fields) -> Event:

@@ -1,0 +1,95 @@
+"""The client that all connections and backends of a process share, and its errors as kombu names them."""
+
+import contextlib
+import functools
+import sys
+from collections.abc import Iterator
+
+from kombu.exceptions import OperationalError
+
+from .. import _settings
+from .._client import Client
+from .._drivers.threads import Threads, finish
+from .._errors import Error, Unavailable, is_outdated, is_throttled
+from .._names import escape_name
+from .._operations.outages import Outage
+from .._times import encode_duration
+from .._transport.call import Call
+from .._transport.messages import Request
+from .._values import Fields
+
+PREFIX = "@celery:"
+# The longest TTL of the store, and the longest time limit of a job.
+FOR_EVER_SECONDS = 100 * 365 * 86400
+_NAME_BYTES_MAX = 512
+
+
+class Unreachable(OperationalError):
+    """The store does not answer, or the lease of a consumer has ended. Nothing was written, so kombu may retry."""
+
+
+@functools.lru_cache(maxsize=8)
+def client_of(uri: str) -> Client:
+    return Client(_settings.of_uri(uri), Threads())
+
+
+def queue_name(name: str) -> str:
+    """Returns the name of the queue of jobs. `%` is escaped too, so that different names stay different."""
+    is_valid = name.isprintable() and 0 < len(name.encode()) <= _NAME_BYTES_MAX
+    return name if is_valid and "#" not in name and "%" not in name else escape_name(name) or "%"
+
+
+def encode_ttl(seconds: float) -> str:
+    return encode_duration(min(seconds, FOR_EVER_SECONDS))
+
+
+def is_in_task() -> bool:
+    """Whether a worker of Celery is running a task in this thread."""
+    state = sys.modules.get("celery._state")
+    task = state and state.get_current_worker_task()
+    return bool(task and not task.request.is_eager)
+
+
+def is_too_large(error: Error) -> bool:
+    return error.code == "value_too_large" or error.details.get("status") == 413
+
+
+def translate(client: Client, error: Error) -> OperationalError:
+    # After a first answer, a failed start of the program or a node that was rolled back can pass.
+    may_pass = client.pool().has_answered and (error.code == "open_failed" or is_outdated(error))
+    kind = Unreachable if isinstance(error, Unavailable) or may_pass else OperationalError
+    return kind(f"Concord at {client.settings}: {error}")
+
+
+@contextlib.contextmanager
+def kombu_errors(client: Client) -> Iterator[None]:
+    try:
+        yield
+    except Error as error:
+        raise translate(client, error) from error
+
+
+def run(call: Call, waits: bool = False) -> Fields:
+    """A task waits through an outage, as does a caller with `waits`. All attempts of a write have one id."""
+    if not (waits or is_in_task()):
+        return finish(call.run())
+    return finish(Outage(Threads().sleep, "a worker of Celery").outlast(call.run, lambda: True))
+
+
+def read(client: Client, path: str) -> Fields:
+    return run(client.call(Request("GET", path, fails_fast=True)))
+
+
+def transaction(client: Client, body: Fields) -> Call:
+    return client.call(Request("POST", "/txn", body, is_write=True, fails_fast=True))
+
+
+def check_access(client: Client, is_probe: bool = False) -> None:
+    """Fails for an outage, a missing program, and a token that is refused or may not read the adapter's keys."""
+    request = Request("GET", f"/kv?limit=1&keys_only&prefix={PREFIX}check", is_probe=is_probe, fails_fast=True)
+    try:
+        run(client.call(request))
+    except Error as error:
+        # A busy store has accepted the token.
+        if not is_throttled(error):
+            raise

@@ -1,0 +1,343 @@
+"""The broker and the result backend, with real workers of Celery."""
+
+import logging
+import os
+import pickle
+import subprocess
+import time
+
+import pytest
+from celery import chord, group
+from celery.app.task import Context
+from celery.exceptions import ChordError, ImproperlyConfigured, TaskRevokedError
+from celery.exceptions import TimeoutError as ResultTimeout
+from celery_workers import lasting_keys
+from kombu.common import Broadcast
+from kombu.exceptions import OperationalError
+from processes import PATIENCE, Node, background, frozen, outlast, wait_for
+
+pools = pytest.mark.parametrize("pool", ["prefork", "solo", "threads", "gevent"])
+
+
+def get(result, **options):
+    return result.get(timeout=PATIENCE, **options)
+
+
+def uri_of(node):
+    return f"concord://{node.address}"
+
+
+def is_drained(db):
+    return all(queue.waiting + queue.running == 0 for queue in db.queues())
+
+
+@pools
+def test_tasks_canvas_commands_and_a_warm_shutdown(shop, db, pool):
+    shop = shop()
+    s = shop.s
+    worker = shop.worker(pool=pool, concurrency=2)
+    assert get(s("echo", {"a": ["\N{SNOWMAN}"]}).delay()) == {"a": ["\N{SNOWMAN}"]}
+    assert get(s("again").delay()) == 2
+    assert get(s("echo", "later").apply_async(countdown=0.3)) == "later"
+    assert get(group(s("echo", number) for number in range(30)).delay()) == list(range(30))
+    assert get((s("echo", 1) | group(s("echo"), s("echo")) | s("echo")).delay()) == [1, 1]
+    with pytest.raises(ValueError, match="first"):
+        get((s("fail", "first") | s("echo")).delay())
+    shop.wait_until_ready()
+    assert "echo" in shop.app.control.inspect(["w0@test"], timeout=PATIENCE).registered()["w0@test"]
+    worker.terminate()
+    assert worker.wait(PATIENCE) == 0
+    assert db.queues() == [] and lasting_keys(db) == ["@celery:binding:celery:celery:celery"]
+    assert "Traceback" not in shop.log().replace("Traceback (most recent call last)", "", 1)
+
+
+@pools
+def test_a_task_that_blocks_its_worker_beyond_the_ttl_and_into_a_shutdown_runs_once(shop, db, pool):
+    shop = shop(task_acks_late=True, broker_transport_options={"ttl": 6})
+    result = shop.s("compute", "long").delay()
+    worker = shop.worker(pool=pool, concurrency=1)
+    wait_for(lambda: shop.starts("long"))
+    outlast(db, 4)
+    worker.terminate()
+    outlast(db, 7)
+    assert (db.queue("celery").status().running, db.queue("celery").status().workers) == (1, 1)
+    shop.open_gate()
+    assert get(result) == "long" and worker.wait(PATIENCE) == 0
+    assert shop.starts("long") == [False] and db.queues() == []
+
+
+def test_after_each_kill_tasks_return_side_by_side_and_only_started_ones_die(shop, db):
+    shop = shop(task_acks_late=True, broker_transport_options={"ttl": 3})
+    queue = db.queue("celery")
+    running = [shop.s("hold", name).delay() for name in "ab"]
+    prefetched = [shop.s("note", f"p{number}").delay() for number in range(3)]
+    for start in range(1, 6):
+        worker = shop.worker(concurrency=2)
+        wait_for(lambda start=start: len(shop.starts("a")) == len(shop.starts("b")) == start)
+        wait_for(lambda: [job.attempts for job in queue.jobs("running")] == [1] * 5)
+        shop.kill(worker)
+    shop.worker()
+    assert [get(result) for result in prefetched] == ["p0", "p1", "p2"]
+    wait_for(lambda: queue.status().dead == 2)
+    assert shop.starts("a") == [False, True, True, True, True] and shop.starts("p0") == [True]
+    shop.open_gate()
+    for job in queue.jobs("dead"):
+        assert "lost 4 times" in job.error
+        queue.retry(job.id)
+    assert [get(result) for result in running] == ["a", "b"]
+
+
+def test_a_task_that_kills_each_child_dies_and_one_that_rejects_itself_does_not(shop, db):
+    shop = shop(task_acks_late=True, task_reject_on_worker_lost=True)
+    shop.worker(pool="prefork", concurrency=2)
+    shop.s("kill", "poison", False).delay()
+    assert get(shop.s("reject", "shy", 8).delay()) == "shy" and shop.starts("shy") == [False] + [True] * 8
+    wait_for(lambda: db.queue("celery").status().dead == 1 and is_drained(db))
+    assert len(shop.starts("poison")) == 5
+
+
+def test_a_worker_that_has_lost_its_lease_reconnects(shop, db):
+    shop = shop(task_acks_late=True, broker_transport_options={"ttl": 3})
+    worker = shop.worker()
+    result = shop.s("hold", "a").delay()
+    wait_for(lambda: shop.starts("a"))
+    with frozen(worker.pid):
+        wait_for(lambda: db.queue("celery").status().workers == 0)
+    wait_for(lambda: shop.starts("a")[-1] and "Connection to broker lost" in shop.log())
+    shop.open_gate()
+    assert get(result) == "a"
+    shop.wait_until_ready()
+    wait_for(lambda: is_drained(db))
+
+
+@pytest.mark.parametrize("serializer", ["json", "pickle"])
+def test_a_revocation_waits_for_a_worker_and_lasts_beyond_the_due_time(shop, db, serializer):
+    shop = shop(task_serializer=serializer, accept_content=["json", serializer])
+    now, far = shop.s("note", "now").delay(), shop.s("note", "far").apply_async(countdown=86400)
+    shop.app.control.revoke([now.id, far.id])
+    hours = {record.key: (record.expires_at - time.time()) / 3600 for record in db.scan("@celery:revoked:")}
+    assert hours == pytest.approx({f"@celery:revoked:{now.id}": 3, f"@celery:revoked:{far.id}": 27}, abs=0.1)
+    shop.worker()
+    with pytest.raises(TaskRevokedError):
+        get(now)
+    wait_for(lambda: db.queue("celery").status().running == 0)
+    assert now.state == "REVOKED" and shop.starts("now") == [] and db.queue("celery").status().delayed == 1
+
+
+def test_events_and_broadcast_tasks_reach_everybody_and_idle_workers_write_no_key(shop, db):
+    shop = shop(broker_transport_options={})
+    for _ in range(2):
+        shop.worker("--task-events", "--heartbeat-interval", "1")
+    shop.wait_until_ready(2)
+    wait_for(lambda: db.queue("celery").status().workers == 2 and len(db.scan("@celery:binding:reply")) == 0)
+    revision = db.put("start", None)
+    outlast(db, 2.5)
+    assert db.put("end", None) == revision + 3
+
+    seen = []
+    with shop.app.connection() as connection:
+        receiver = shop.app.events.Receiver(connection, handlers={"*": seen.append})
+        receiver.on_consume_ready = lambda *_, **__: shop.s("echo", 1).delay()
+        for _ in receiver.itercapture(timeout=PATIENCE):
+            if {"task-succeeded", "task-started"} <= {event["type"] for event in seen}:
+                break
+    shop.app.control.add_consumer("second", reply=True, limit=2, timeout=PATIENCE)
+    assert get(shop.s("echo", 2).apply_async(queue="second")) == 2
+
+
+def test_a_broadcast_task_runs_on_each_worker(shop, db, tmp_path):
+    (tmp_path / "broadcasting.py").write_text(
+        "from celery_app import app\nfrom kombu.common import Broadcast\napp.conf.task_queues = [Broadcast('news')]"
+    )
+    shop = shop()
+    for _ in range(2):
+        shop.worker(app="broadcasting")
+    wait_for(lambda: len(db.scan("@celery:binding:news:")) == 2)
+    shop.s("note", "news").apply_async(queue=Broadcast("news"))
+    wait_for(lambda: len(shop.starts("news")) == 2)
+    assert db.queues() == []
+
+
+def test_chords_keep_order_and_shape_and_leave_only_an_expiring_key(shop, db):
+    shop = shop()
+    s = shop.s
+    shop.worker()
+    slow_first = chord([s("hold", "a"), s("note", "b"), s("echo", 3)], s("echo")).delay()
+    wait_for(lambda: shop.starts("b"))
+    shop.open_gate()
+    assert get(slow_first) == ["a", "b", 3]
+    assert get(chord((s("echo", number) for number in range(150)), s("echo")).delay()) == list(range(150))
+    assert get(chord([s("echo", 1), s("spread", [2, 3])], s("echo")).delay()) == [1, [2, 3]]
+    assert get(chord([s("recruit", "recruited")], s("echo")).delay()) == ["recruiter", "recruited"]
+    assert get(chord([s("echo", 1), chord([s("echo", 2)], s("echo"))], s("echo")).delay()) == [1, [2]]
+    assert get(chord([s("echo", 1, ignore_result=True)], s("echo")).delay()) == [1]
+    failed = chord([s("echo", 1), s("fail", "member")], s("note", "body")).delay()
+    with pytest.raises(ValueError, match="member"):
+        get(failed)
+    assert isinstance(get(failed, propagate=False), ChordError) and shop.starts("body") == []
+
+    again = chord([s("echo", 1), s("echo", 2)], s("note", "frozen"))
+    again.freeze()
+    for runs in (1, 2):
+        wait_for(lambda: is_drained(db))
+        again.delay()
+        wait_for(lambda runs=runs: len(shop.starts("frozen")) == runs)
+    wait_for(lambda: all(record.key.endswith(":ended") for record in db.scan("@celery:chord:")))
+    assert "chord_unlock" not in shop.log().partition("ready")[2]
+    wait_for(lambda: lasting_keys(db) == ["@celery:binding:celery:celery:celery"])
+
+
+def member(shop, index, body):
+    return Context(id=f"m{index}", group="g", group_index=index, chord=dict(body), ignore_result=False)
+
+
+@pytest.mark.parametrize("body_tasks", [1, 3])
+def test_a_chord_counts_each_member_once_and_a_crash_sends_no_body_twice(shop, db, monkeypatch, body_tasks):
+    shop = shop()
+    backend = shop.app.backend
+    body = shop.s("echo") if body_tasks == 1 else group([shop.s("echo") for _ in range(body_tasks)])
+    body.freeze()
+    backend.apply_chord(("g", []), body)
+    backend.set_chord_size("g", 2)
+    for _ in range(3):
+        backend.mark_as_done("m1", "second", member(shop, 1, body))
+    assert db.queues() == []
+    with monkeypatch.context() as patch, pytest.raises(SystemExit):
+        patch.setattr("concord_kv.celery._chords.Chord.end", lambda _: exit())
+        backend.mark_as_done("m0", "first", member(shop, 0, body))
+    for index in (0, 1, 0):
+        backend.mark_as_done(f"m{index}", "again", member(shop, index, body))
+    jobs = db.queue("celery").jobs("waiting")
+    assert len(jobs) == body_tasks and all("['first', 'second']" in job.value["message"] for job in jobs)
+    assert [record.key for record in db.scan("@celery:chord:")] == ["@celery:chord:g:state:ended"]
+
+
+def test_a_chord_lasts_while_its_members_return(shop, db):
+    shop = shop(result_expires=20)
+    backend, body = shop.app.backend, shop.s("echo")
+    backend.apply_chord(("g", []), body)
+    backend.set_chord_size("g", 3)
+    backend.mark_as_done("m0", 0, member(shop, 0, body))
+    # As if most of their time had passed.
+    for record in db.scan("@celery:chord:"):
+        db.put(record.key, record.value, ttl=15)
+    db.delete("@celery:chord:g:state:fresh")
+    backend.mark_as_done("m1", 1, member(shop, 1, body))
+    last = db.record("@celery:result:m1")
+    assert all(record.expires_at > last.expires_at for record in db.scan("@celery:chord:"))
+
+
+def test_get_waits_on_a_watch_and_passes_on_every_state(shop, db, monkeypatch):
+    shop = shop()
+    result = shop.s("progress", "p").delay()
+    with pytest.raises(ResultTimeout):
+        result.get(timeout=0)
+    shop.worker()
+    wait_for(lambda: shop.starts("p"))
+    states = []
+    assert get(result, on_message=lambda meta: states.append((meta["status"], meta["result"]))) == "done"
+    assert states == [("PROGRESS", 0), ("PROGRESS", 1), ("PROGRESS", 2), ("SUCCESS", "done")]
+    assert shop.app.AsyncResult(result.id).get(timeout=0, on_message=lambda _: None) == "done"
+    waiting = background(lambda: get(shop.s("hold", "h").delay(), interval=10 * PATIENCE))
+    wait_for(lambda: shop.starts("h"))
+    shop.open_gate()
+    assert waiting.result(PATIENCE) == "h"
+
+
+def test_results_expire_are_forgotten_and_keep_a_success(shop, db):
+    backend = shop(result_expires=600).app.backend
+    for id in ("a", "ü" * 2000):
+        backend.mark_as_started(id)
+        backend.mark_as_done(id, 1)
+        backend.mark_as_failure(id, ValueError())
+        assert backend.get_task_meta(id, cache=False)["result"] == 1
+    assert db.record("@celery:result:a").expires_at - time.time() == pytest.approx(600, abs=PATIENCE)
+    backend.forget("a")
+    assert pickle.loads(pickle.dumps(backend)).get_state("a") == "PENDING"
+    lasting = shop(result_expires=None, result_serializer="pickle", accept_content=["pickle"]).app
+    lasting.backend.mark_as_done("b", {1, 2})
+    lasting.GroupResult("g", [lasting.AsyncResult("b")]).save()
+    assert get(lasting.GroupResult.restore("g", app=lasting)) == [{1, 2}]
+    assert lasting_keys(db) == ["@celery:group:g", "@celery:result:b"]
+
+
+def test_workers_wait_through_an_outage_at_their_start_and_for_their_results(shop, node, monkeypatch):
+    monkeypatch.setenv("CONCORD_TIMEOUT", "2s")
+    shop = shop(uri_of(node), task_acks_late=True, broker_transport_options={"ttl": 30})
+    result = (shop.s("hold", "a") | shop.s("note", "b")).delay()
+    node.kill()
+    with pytest.raises(OperationalError, match=node.address):
+        shop.s("echo", 1).delay()
+    with pytest.raises(ResultTimeout, match="did not answer"):
+        shop.app.AsyncResult("unknown").get(timeout=0.1)
+    shop.worker(pool="prefork", concurrency=1)
+    wait_for(lambda: "Cannot connect" in shop.log())
+    node.start()
+    wait_for(lambda: shop.starts("a"))
+    node.kill()
+    shop.open_gate()
+    wait_for(lambda: "a worker of Celery waits for the store" in shop.log())
+    node.start()
+    wait_for(node.is_ready)
+    assert get(result) == "a" and shop.starts("a") == shop.starts("b") == [False]
+
+
+def test_workers_start_in_a_full_store_and_empty_it(shop, node, remote):
+    shop = shop(uri_of(node), task_acks_late=True)
+    results = [shop.s("note", "x" * 2000, "task").delay() for _ in range(40)]
+    remote.put("ballast", os.urandom(1 << 20))
+    subprocess.run(["concord", "--endpoints", node.url, "cluster", "limit", "1MiB"], check=True)
+    with pytest.raises(OperationalError, match="quota_exceeded"):
+        shop.s("echo", 1).delay()
+    remote.delete("@celery:binding:celery:celery:celery")
+    worker = shop.worker(pool="solo")
+    wait_for(lambda: is_drained(remote))
+    assert len(shop.starts("task")) == len(results) and "is dropped" in shop.log()
+    remote.delete("ballast")
+    assert get(shop.s("echo", 1).delay()) == 1 and worker.poll() is None
+
+
+def test_what_is_too_large_or_unreadable_stops_no_worker(shop, db, directory, caplog):
+    directory.mkdir()
+    (directory / "concord.toml").write_text("[limits]\nvalue_bytes_max = '64KiB'\n")
+    shop = shop()
+    with pytest.raises(OperationalError, match="value_too_large"):
+        shop.s("echo", "x" * 100_000).delay()
+    db.queue("celery").enqueue_many([None, {"task": [1]}])
+    with shop.app.producer_or_acquire() as producer:
+        for headers in ({}, {"task": "echo", "id": "broken"}, {"task": "unknown", "id": "unknown"}):
+            producer.publish("{", routing_key="celery", content_type="application/json", headers=headers)
+    shop.worker(pool="solo")
+    for fails in (False, True):
+        result = shop.s("large", 100_000, fails).delay()
+        assert "too large" in str(get(result, propagate=False)) and result.state == "FAILURE"
+    wait_for(lambda: is_drained(db))
+
+    from concord_kv.celery._publisher import _warn_of_priorities
+
+    _warn_of_priorities.cache_clear()
+    with caplog.at_level(logging.WARNING):
+        assert [get(shop.s("echo", number).apply_async(priority=5)) for number in range(2)] == [0, 1]
+    assert caplog.text.count("changes no order") == 1
+
+
+def test_a_refused_token_stops_the_start_and_no_output_has_a_token(shop, tmp_path):
+    root = subprocess.check_output(["concord", "token", "generate"], text=True).strip()
+    with pytest.raises(ImproperlyConfigured, match="result_backend: the URI") as raised:
+        _ = shop("concord://user:SECRET@host").app.backend
+    assert "SECRET" not in str(raised.value)
+    with Node(tmp_path / "secured", CONCORD_AUTH_MODE="on", CONCORD_ROOT_TOKEN=root) as node:
+        right, wrong = (f"concord://:{token}@{node.address}" for token in (root, "SECRET"))
+        working = shop(right)
+        working.worker()
+        with working.app.connection() as connection:
+            connection.ensure_connection(max_retries=PATIENCE, interval_start=0.1, interval_step=0)
+        working.wait_until_ready()
+        inspect = working.app.control.inspect(["w0@test"], timeout=PATIENCE)
+        shown = f"{inspect.stats()} {inspect.conf()} {inspect.report()}"
+        assert node.address in shown and root not in shown
+        for settings in ({"uri": wrong}, {"uri": right, "backend": wrong}):
+            before = len(working.log())
+            assert shop(**settings).worker().wait(PATIENCE) != 0
+            assert "unauthorized" in working.log()[before:]
+    assert "SECRET" not in working.log() and root not in working.log()
