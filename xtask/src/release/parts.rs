@@ -34,6 +34,21 @@ pub(super) const PARTS: &[Part] = &[
         "python3 nginx haproxy",
     ),
     part(
+        "celery-suites",
+        "system-tests/celery/run NEW suites",
+        "python3 redis-server unshare ip",
+    ),
+    part(
+        "celery-kills",
+        "system-tests/celery/run NEW kills",
+        "python3 unshare ip",
+    ),
+    part(
+        "celery-applications",
+        "system-tests/celery/run NEW applications",
+        "python3 unshare ip",
+    ),
+    part(
         "generated-python",
         "system-tests/clients/generated/run NEW python",
         "python3",
