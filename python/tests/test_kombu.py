@@ -344,6 +344,7 @@ def test_a_wrong_uri_token_or_program_fails_at_once_and_shows_no_token(connect, 
             (f"concord://:SECRET@{node.address}", OperationalError, "unauthorized"),
             ("concord://user:SECRET@host", ValueError, "concord:///absolute/directory"),
             ("concord+http://:SECRET@host", ValueError, "concord:///absolute/directory"),
+            ("concord://:SECRET@a:1;concord://:SECRET@b:1", ValueError, "all nodes in one URI"),
             (f"concord://{tmp_path}/new", OperationalError, "the program `concord` is neither"),
         ]:
             connection = connect(uri)

@@ -9,6 +9,7 @@ import traceback
 import limits
 import pytest
 import trustme
+from celery import chord
 from processes import PATIENCE, Node, background, frozen, reserved_address, wait_for, working
 
 import concord_kv
@@ -53,6 +54,26 @@ def test_a_lock_a_watch_and_a_worker_outlast_the_failure_of_each_node(cluster):
             wait_for(node.is_ready)
         assert sums == list(range(1, 21))
         assert (db.get("enqueued"), db.get("sent"), db.scan("@queue:mail#job#")) == (20, 20, [])
+
+
+def test_celery_outlasts_the_failure_of_each_node(cluster, shop, monkeypatch):
+    monkeypatch.setenv("CONCORD_TIMEOUT", str(PATIENCE))
+    uri = "concord://" + ",".join(node.address for node in cluster)
+    shop = shop(uri, task_acks_late=True, broker_transport_options={"ttl": 15})
+    shop.worker(pool="prefork", concurrency=2)
+    held = shop.s("hold", "held").delay()
+    for number, node in enumerate(cluster):
+        names = [f"{number}-{member}" for member in range(10)]
+        result = chord([shop.s("note", name) for name in names], shop.s("note", f"body{number}")).delay()
+        wait_for(lambda: shop.starts(names[0]))  # noqa: B023
+        node.kill()
+        assert result.get(timeout=PATIENCE) == names
+        assert all(shop.starts(name) == [False] for name in [*names, f"body{number}"])
+        shop.wait_until_ready()
+        node.start()
+        wait_for(node.is_ready)
+    shop.open_gate()
+    assert held.get(timeout=PATIENCE) == "held" and shop.starts("held") == [False]
 
 
 @pytest.fixture(scope="module")

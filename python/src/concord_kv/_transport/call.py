@@ -53,6 +53,11 @@ class Call:
         message = f"{REQUESTS_MAX} other calls of this handle were under way until the timeout"
         raise self._give_up(Unavailable("timeout", message))
 
+    def renew_write_id(self) -> None:
+        """Gives the next run a new id, unless an attempt may have written. The store refuses an id that is too old."""
+        if not self._open_writes:
+            self._write_id = self._request.write_id
+
     def _begin(self) -> None:
         self._started = steady_clock()
         self._deadline = self._started + self._timeout + self._request.wait

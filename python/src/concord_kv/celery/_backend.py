@@ -26,12 +26,11 @@ from ._store import (
     Unreachable,
     check_access,
     client_of,
+    commit,
     encode_ttl,
     is_in_task,
     is_too_large,
     kombu_errors,
-    run,
-    transaction,
     translate,
 )
 
@@ -125,17 +124,15 @@ class Backend(KeyValueStoreBackend):
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         self._chord(group_id).set_size(chord_size)
 
-    def add_to_chord(self, chord_id: str, result: object) -> None:
-        self._chord(chord_id).add_member()
+    def add_to_chord(self, chord_id: str, result: Any) -> None:
+        self._chord(chord_id).add_member(result.id)
 
     def on_chord_part_return(self, request: Any, state: str, result: object, **_: Any) -> None:
         if not request.group or not request.id:
             return
         chord = self._chord(request.group, is_worker=True)
-        index = getattr(request, "group_index", None)
-        member = self.encode([index, request.id, state, self.encode_result(result, state)])
         try:
-            if not chord.record(f"{request.id}:{index}", member):
+            if not self._record(chord, request, state, result):
                 return
         except _StoreFull as error:
             log.error("the chord %r cannot end, because its member %r is dropped: %s", request.group, request.id, error)
@@ -156,7 +153,7 @@ class Backend(KeyValueStoreBackend):
         """A worker waits through an outage, and briefly for room in a full store."""
         while True:
             try:
-                answer = run(transaction(self._client, body), waits=is_worker)
+                answer = commit(self._client, body, waits=is_worker)
             except Error as error:
                 if is_too_large(error):
                     raise EncodeError(f"the result is too large for Concord: {error}") from error
@@ -254,6 +251,18 @@ class Backend(KeyValueStoreBackend):
         expires = getattr(self, "chord_expires", self.expires)
         prefix = self.get_key_for_chord(group_id, ":")
         return Chord(self._client, prefix, expires, lambda body: self._write(body, is_worker))
+
+    def _record(self, chord: Chord, request: Any, state: str, result: object) -> bool:
+        index = getattr(request, "group_index", None)
+
+        def record(state: str, result: object) -> bool:
+            member = [index, request.id, state, self.encode_result(result, state)]
+            return chord.record(f"{request.id}:{index}", self.encode(member))
+
+        try:
+            return record(state, result)
+        except EncodeError as error:
+            return record(states.FAILURE, error)
 
     def _send_body(self, request: Any, members: Members) -> None:
         body = maybe_signature(request.chord, app=self.app)

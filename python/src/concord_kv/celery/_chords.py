@@ -32,7 +32,7 @@ class Members(NamedTuple):
 
 class Chord:
     def __init__(self, client: Client, prefix: str, expires: float | None, write: Callable[[Fields], Fields]) -> None:
-        """`write` commits a transaction. The chord lasts for `expires` seconds after the return of each member."""
+        """`write` commits a transaction, perhaps twice. The chord lasts for `expires` seconds after each member."""
         self._client = client
         self._prefix = prefix
         self._expires = expires
@@ -60,8 +60,9 @@ class Chord:
         with _once.guarded(self._client, [self._put(self._size, size)]) as body:
             self._write(body)
 
-    def add_member(self) -> None:
-        self._write({"success": [self._add(-1)]})
+    def add_member(self, member: str) -> None:
+        key = f"{self._prefix}added:{escape_name(member)}"
+        self._write({"compare": [{"key": key, "exists": False}], "success": [self._put(key, None), self._add(-1)]})
 
     def record(self, member: str, result: str | bytes) -> bool:
         """Returns whether all members have returned, and the chord has not ended."""

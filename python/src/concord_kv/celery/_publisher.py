@@ -12,7 +12,7 @@ from .._transport.call import Call
 from .._values import Fields
 from . import _envelopes, _once, _revocations
 from ._bindings import broadcast_key
-from ._store import queue_name, run, transaction
+from ._store import commit, queue_name, run, transaction
 from ._topology import Topology
 
 # Listeners read broadcasts from the history. A nearer deadline would make an idle cluster write more entries.
@@ -47,7 +47,10 @@ def publish(client: Client, topology: Topology, message: Fields, exchange: str, 
         run(transaction(client, {"success": steps}))
         return
     with _once.guarded(client, steps) as body:
-        _send_task(transaction(client, body), envelope)
+        if "compare" in body:
+            commit(client, body)
+        else:
+            _send_task(transaction(client, body), envelope)
 
 
 def _destinations(topology: Topology, exchange: str, routing_key: str, task_id: str | None) -> tuple[set[str], bool]:

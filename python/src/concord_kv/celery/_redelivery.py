@@ -15,14 +15,14 @@ from .._operations.claims import Claim
 from .._operations.outages import Outage
 from .._values import Fields
 from . import _envelopes
-from ._store import PREFIX, encode_ttl, run, transaction
+from ._store import PREFIX, commit, encode_ttl
 
 # The property of a redelivered message that names its key.
 START_PROPERTY = "concord_start"
 # The first start of a task is not recorded, so this allows five.
 _LOST_STARTS_MAX = 4
 _START_TTL = encode_ttl(7 * 86400)
-_DEATH = f"the process that ran this task was lost {_LOST_STARTS_MAX} times after a redelivery"
+_DEATH = f"has lost its process {_LOST_STARTS_MAX} times after a redelivery"
 
 
 def start_name(claim: Claim) -> str:
@@ -43,7 +43,7 @@ def record_end(client: Client, name: str) -> None:
 
 def _record(client: Client, step: Fields) -> None:
     try:
-        run(transaction(client, {"success": [step]}))
+        commit(client, {"success": [step]})
     except Error as error:
         # A full store must not keep its tasks from running.
         log.warning("cannot record the start or the end of a redelivered task: %s", error)
@@ -68,8 +68,10 @@ async def requeue(claim: Claim, keeps_place: bool) -> bool:
         start_key = _start_key(start_name(claim))
         lost_starts = claim.value["lost_starts"] + await _was_running(claim, start_key, goes_on)
         if lost_starts >= _LOST_STARTS_MAX:
-            log.error("the job %r in %r is dead: %s", claim.id, lease.queue, _DEATH)
-            await ends.report(driver, claim, ends.death(_DEATH))
+            headers = _envelopes.decode(claim.value, None, 0).headers
+            cause = f"the task {headers.get('task')}[{headers.get('id')}] {_DEATH}"
+            log.error("the job %r in %r is dead: %r", claim.id, lease.queue, cause)
+            await ends.report(driver, claim, ends.death(cause))
             return True
         job: Fields = {"queue": lease.queue, "value": {**claim.value, "redelivered": True, "lost_starts": lost_starts}}
         if keeps_place:

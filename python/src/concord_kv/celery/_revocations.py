@@ -14,7 +14,7 @@ from .._drivers.threads import finish
 from .._names import escape_name
 from .._operations import keys
 from .._values import Fields
-from ._store import PREFIX, encode_ttl, run, transaction
+from ._store import PREFIX, commit, encode_ttl
 
 _KEEP_SECONDS = 3 * 3600
 # A shorter delay needs no key, because each revocation lasts this much longer.
@@ -64,7 +64,7 @@ def store(client: Client, task_ids: list[str]) -> None:
         part = set(task_ids[start : start + _IDS_PER_WRITE])
         due = finish(keys.get_many(client, map(_due_key, part)))
         puts = [{"key": _revoked_key(id), "value": None, "ttl": _ttl(due.get(_due_key(id), 0))} for id in part]
-        run(transaction(client, {"success": [{"put": put} for put in puts]}))
+        commit(client, {"success": [{"put": put} for put in puts]})
 
 
 def has_worker() -> bool:

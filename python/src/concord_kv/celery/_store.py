@@ -3,14 +3,16 @@
 import contextlib
 import functools
 import sys
+import time
 from collections.abc import Iterator
 
 from kombu.exceptions import OperationalError
 
 from .. import _settings
 from .._client import Client
+from .._drivers import Operation
 from .._drivers.threads import Threads, finish
-from .._errors import Error, Unavailable, is_outdated, is_throttled
+from .._errors import Error, Unavailable, is_forgotten, is_outdated, is_throttled
 from .._names import escape_name
 from .._operations.outages import Outage
 from .._times import encode_duration
@@ -22,6 +24,7 @@ PREFIX = "@celery:"
 # The longest TTL of the store, and the longest time limit of a job.
 FOR_EVER_SECONDS = 100 * 365 * 86400
 _NAME_BYTES_MAX = 512
+_PAUSE_SECONDS = 0.1
 
 
 class Unreachable(OperationalError):
@@ -70,10 +73,15 @@ def kombu_errors(client: Client) -> Iterator[None]:
 
 
 def run(call: Call, waits: bool = False) -> Fields:
-    """A task waits through an outage, as does a caller with `waits`. All attempts of a write have one id."""
+    """A task waits through an outage, as does a caller with `waits`. A write applies once."""
     if not (waits or is_in_task()):
         return finish(call.run())
-    return finish(Outage(Threads().sleep, "a worker of Celery").outlast(call.run, lambda: True))
+
+    def attempt() -> Operation[Fields]:
+        call.renew_write_id()
+        return call.run()
+
+    return finish(Outage(Threads().sleep, "a worker of Celery").outlast(attempt, lambda: True))
 
 
 def read(client: Client, path: str) -> Fields:
@@ -82,6 +90,17 @@ def read(client: Client, path: str) -> Fields:
 
 def transaction(client: Client, body: Fields) -> Call:
     return client.call(Request("POST", "/txn", body, is_write=True, fails_fast=True))
+
+
+def commit(client: Client, body: Fields, waits: bool = False) -> Fields:
+    """For a transaction that does no harm if it applies twice. So it gets a new id if the store has forgotten one."""
+    while True:
+        try:
+            return run(transaction(client, body), waits)
+        except Error as error:
+            if not is_forgotten(error) or not (waits or is_in_task()):
+                raise
+        time.sleep(_PAUSE_SECONDS)
 
 
 def check_access(client: Client, is_probe: bool = False) -> None:

@@ -18,7 +18,7 @@ from .._transport.messages import Request
 from .._values import Fields
 from . import _bindings
 from ._bindings import EXCHANGE_TYPES, Binding
-from ._store import run, transaction
+from ._store import commit, run
 
 # A full store grants no longer lease.
 _LEASE_SECONDS_MAX = 600
@@ -50,14 +50,14 @@ class _BindingLease(Lease):
         """Returns the revision from which publishers see it."""
         self.bindings.add(binding)
         try:
-            return int(run(transaction(self.client, self._puts()))["revision"])
+            return int(commit(self.client, self._puts())["revision"])
         except NotFound:
             self._grant(self.client.driver)
-            return int(run(transaction(self.client, self._puts()))["revision"])
+            return int(commit(self.client, self._puts())["revision"])
 
     def remove(self, binding: Binding) -> None:
         self.bindings.discard(binding)
-        run(transaction(self.client, {"success": [{"delete": {"key": self._key(binding)}}]}))
+        commit(self.client, {"success": [{"delete": {"key": self._key(binding)}}]})
 
     async def renew(self) -> None:
         try:
@@ -165,7 +165,7 @@ class Topology:
         key, value = binding.key(), binding.value()
         body = {"compare": [{"key": key, "value": value}], "failure": [{"put": {"key": key, "value": value}}]}
         try:
-            run(transaction(self._client, body))
+            commit(self._client, body)
         except Error as error:
             if error.code != "quota_exceeded":
                 raise
@@ -175,7 +175,7 @@ class Topology:
 
     def _delete(self, keys: list[str]) -> None:
         for key in keys:
-            run(transaction(self._client, {"success": [{"delete": {"key": key}}]}))
+            commit(self._client, {"success": [{"delete": {"key": key}}]})
 
     def _lock(self) -> threading.RLock:
         # By process id, because a fork can copy a lock while it is held.

@@ -67,6 +67,8 @@ class Transport(base.Transport):
         self.ttl = seconds(self.client.transport_options.get("ttl", _TTL_SECONDS_DEFAULT))
         if self.ttl <= 0:
             raise ValueError("the transport option ttl must be positive")
+        if len(set(self.client.alt)) > 1:
+            raise ValueError("name all nodes in one URI, such as concord://a:4000,b:4000")
         self.store = client_of(self.uri())
         with kombu_errors(self.store):
             check_access(self.store)

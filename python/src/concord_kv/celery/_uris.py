@@ -19,7 +19,8 @@ def split_token(uri: str) -> tuple[str, str | None]:
 
 
 def with_token(uri: str, token: str | None) -> str:
-    return uri.replace("://", f"://:{token}@", 1) if token else uri
+    """A URI without hosts takes none."""
+    return uri.replace("://", f"://:{token}@", 1) if token and re.search("://[^/]", uri) else uri
 
 
 def masked(uri: str, mask: str = "**") -> str:
