@@ -66,9 +66,12 @@ fn test_with(
 pub(crate) fn benchmark(program: Option<PathBuf>) -> Result<Command, Failure> {
     let tools = install(Path::new(PYTHON), "bench")?;
     link(&program.map_or_else(|| cluster::build(true), Ok)?, &tools)?;
+    // Celery finds the broker and the result backend only by the entry points of an installed package.
+    let mut pip = module(&tools, "pip");
+    pip.args(["install", "--quiet", "--disable-pip-version-check"]);
+    shell::run(pip.args(["--no-deps", "--no-build-isolation", "--editable", "."]))?;
     let mut command = Command::new(tools.join("python"));
-    command.arg(shell::root().join("benches/python/compare.py"));
-    command.env("PYTHONPATH", shell::root().join("python/src"));
+    command.arg(shell::root().join("benches/python/run.py"));
     Ok(command)
 }
 
