@@ -17,6 +17,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from django.core.cache import CacheKeyWarning
 from django.core.exceptions import ImproperlyConfigured
 from processes import PATIENCE, Node, Script, in_parallel, kill_program, outlast, wait_for
 from relay import LOSE, rejection
@@ -113,6 +114,15 @@ def test_keys_have_any_length_and_content_and_are_not_stored(cache, db):
     assert all(re.fullmatch(f"{TENANT}:[0-9a-f]{{32}}", record.key) for record in db.scan())
     cache.delete_many(keys)
     assert db.scan() == []
+
+
+@pytest.mark.filterwarnings("error")
+def test_only_keys_that_memcached_refuses_cause_a_warning(cache):
+    for key in ["x" * 250, "清", "\x80\xa0"]:
+        cache.validate_key(key)
+    for key in ["x" * 251, "\x7f", *map(chr, range(0x21))]:
+        with pytest.warns(CacheKeyWarning):
+            cache.validate_key(key)
 
 
 def test_the_key_of_an_entry_stays_the_same_in_later_releases(cache, db):

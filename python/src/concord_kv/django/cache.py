@@ -10,7 +10,7 @@ from datetime import timedelta
 from typing import Any
 
 from asgiref.sync import sync_to_async
-from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, MEMCACHE_MAX_KEY_LENGTH, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 
 from .. import _settings
@@ -86,6 +86,11 @@ class Cache(BaseCache):
 
     def _key(self, key: Any, version: int | None) -> str:
         return self._entries.key(self.make_and_validate_key(key, version))
+
+    def validate_key(self, key: str) -> None:
+        """Skips Django's check for keys that surely pass it. It would take a quarter of the time of `get_many`."""
+        if len(key) > MEMCACHE_MAX_KEY_LENGTH or " " in key or not key.isprintable():
+            super().validate_key(key)
 
     def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> float | None:
         """Returns the seconds that an entry lasts: 0 if it is not stored, and None if it does not expire."""
