@@ -53,10 +53,11 @@ class Shop:
     def s(self, task, *arguments, **options):
         return self.app.signature(task, arguments, **options)
 
-    def worker(self, *flags, pool="threads", concurrency=4, app="celery_app"):
+    def worker(self, *flags, pool="threads", concurrency=4, app="celery_app", timeout=PATIENCE):
         command = [sys.executable, "-m", "celery", "-A", app, "worker", "--loglevel", "info"]
         command += ["--pool", pool, "--concurrency", str(concurrency), "--hostname", f"w{len(self._workers)}@test"]
         variables = {**os.environ, "PYTHONPATH": self._path, "SHOP": json.dumps(self._options), "C_FORCE_ROOT": "1"}
+        variables["CONCORD_TIMEOUT"] = str(timeout)
         with (self.traces / "workers.log").open("a") as log:
             worker = subprocess.Popen([*command, *flags], env=variables, stdout=log, stderr=log, start_new_session=True)
         self._workers.append(worker)

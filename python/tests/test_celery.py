@@ -273,7 +273,7 @@ def test_workers_wait_through_an_outage_at_their_start_and_for_their_results(sho
         shop.s("echo", 1).delay()
     with pytest.raises(ResultTimeout, match="did not answer"):
         shop.app.AsyncResult("unknown").get(timeout=0.1)
-    shop.worker(pool="prefork", concurrency=1)
+    shop.worker(pool="prefork", concurrency=1, timeout=2)
     wait_for(lambda: "Cannot connect" in shop.log())
     node.start()
     wait_for(lambda: shop.starts("a"))
@@ -283,6 +283,17 @@ def test_workers_wait_through_an_outage_at_their_start_and_for_their_results(sho
     node.start()
     wait_for(node.is_ready)
     assert get(result) == "a" and shop.starts("a") == shop.starts("b") == [False]
+
+
+@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+def test_a_worker_with_events_stops_during_an_outage(shop, node, pool):
+    shop = shop(uri_of(node))
+    worker = shop.worker("--task-events", "--heartbeat-interval", "1", "--loglevel", "debug", pool=pool, timeout=2)
+    shop.wait_until_ready()
+    node.kill()
+    wait_for(lambda: "worker.heartbeat is dropped" in shop.log())
+    worker.terminate()
+    assert worker.wait(PATIENCE) == 0
 
 
 def test_a_result_is_stored_although_the_store_has_forgotten_its_write_id(shop, relay, remote):

@@ -5,7 +5,7 @@ from contextvars import ContextVar
 from typing import NamedTuple
 
 from .._client import Client
-from .._errors import OutcomeUnknown
+from .._errors import Error, OutcomeUnknown
 from .._log import log
 from .._times import encode_time, steady_clock
 from .._transport.call import Call
@@ -19,6 +19,7 @@ from ._topology import Topology
 _BROADCAST_TTL = "1h"
 # The store remembers a write id for two minutes.
 _RETRY_SECONDS_MAX = 100
+_HEARTBEATS = ("worker.online", "worker.heartbeat", "worker.offline")
 
 
 class _Unanswered(NamedTuple):
@@ -32,6 +33,16 @@ _unanswered: ContextVar[_Unanswered | None] = ContextVar("concord_unanswered", d
 
 
 def publish(client: Client, topology: Topology, message: Fields, exchange: str, routing_key: str) -> None:
+    try:
+        _publish(client, topology, message, exchange, routing_key)
+    except Error as error:
+        # Celery would repeat a heartbeat without end, and could not stop meanwhile. The next one replaces it.
+        if not (routing_key in _HEARTBEATS and message["headers"].keys() == {"hostname"}):
+            raise
+        log.debug("the event %s is dropped: %s", routing_key, error)
+
+
+def _publish(client: Client, topology: Topology, message: Fields, exchange: str, routing_key: str) -> None:
     if message["properties"].get("priority"):
         _warn_of_priorities()
     envelope = _envelopes.encode(message, exchange, routing_key)
