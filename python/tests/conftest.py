@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import secrets
 import shutil
 import sys
 from pathlib import Path
@@ -41,6 +42,21 @@ def node(tmp_path):
     with Node(tmp_path / "node") as started:
         wait_for(started.is_ready)
         yield started
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    secret = secrets.token_hex()
+    with contextlib.ExitStack() as stack:
+        peers = [stack.enter_context(reserved_address()) for _ in range(3)]
+        nodes = [
+            Node(tmp_path / str(number), "--peer", peer, "--seeds", ",".join(peers), CONCORD_PEERS_SECRET=secret)
+            for number, peer in enumerate(peers)
+        ]
+        for node in nodes:
+            stack.enter_context(node)
+        wait_for(lambda: all(node.is_ready() for node in nodes))
+        yield nodes
 
 
 @pytest.fixture

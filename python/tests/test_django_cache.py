@@ -21,7 +21,6 @@ from django.core.cache import CacheKeyWarning
 from django.core.exceptions import ImproperlyConfigured
 from processes import PATIENCE, Node, Script, in_parallel, kill_program, outlast, wait_for
 from relay import LOSE, rejection
-from test_servers import cluster  # noqa: F401
 
 import concord_kv
 from concord_kv._drivers.threads import finish
@@ -329,7 +328,7 @@ def test_entries_outlast_a_kill_of_the_program(cache, directory):
     assert cache.get("key") == "value"
 
 
-def test_a_cluster_counts_and_evicts_while_a_node_fails(cluster):  # noqa: F811
+def test_a_cluster_counts_and_evicts_while_a_node_fails(cluster):
     cache = started("concord://" + ",".join(node.address for node in cluster), MAX_BYTES=SMALL)
     for number, node in enumerate(cluster):
         fill(cache, 120, name=f"round {number}:")

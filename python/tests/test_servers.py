@@ -1,7 +1,6 @@
 """Clusters, tokens and TLS."""
 
 import asyncio
-import contextlib
 import secrets
 import subprocess
 import traceback
@@ -10,26 +9,11 @@ import limits
 import pytest
 import trustme
 from celery import chord
-from processes import PATIENCE, Node, background, frozen, reserved_address, wait_for, working
+from processes import PATIENCE, Node, background, frozen, wait_for, working
 
 import concord_kv
 import concord_kv.limits
 from concord_kv import aio
-
-
-@pytest.fixture
-def cluster(tmp_path):
-    secret = secrets.token_hex()
-    with contextlib.ExitStack() as stack:
-        peers = [stack.enter_context(reserved_address()) for _ in range(3)]
-        nodes = [
-            Node(tmp_path / str(number), "--peer", peer, "--seeds", ",".join(peers), CONCORD_PEERS_SECRET=secret)
-            for number, peer in enumerate(peers)
-        ]
-        for node in nodes:
-            stack.enter_context(node)
-        wait_for(lambda: all(node.is_ready() for node in nodes))
-        yield nodes
 
 
 def test_a_lock_a_watch_and_a_worker_outlast_the_failure_of_each_node(cluster):

@@ -104,7 +104,7 @@ def test_the_command_sets_up_django(directory, monkeypatch):
 
 USERS_TESTS = """
 import asyncio, os, signal, threading
-import concord_kv
+import concord_kv, concord_kv.celery, kombu, pytest
 from concord_kv import aio
 
 application = aio.open("production")
@@ -134,6 +134,12 @@ def test_the_handle_of_the_application_is_redirected(concord, concord_redirect, 
 def test_it_is_redirected_again(concord_redirect):
     assert "production" in repr(application)
     assert asyncio.run(concord_redirect(application).increment("n")) == 1
+
+@pytest.mark.parametrize("run", [1, 2])
+def test_an_adapter_follows_the_variables(concord, run):
+    with kombu.Connection("concord://") as connection:
+        connection.Producer().publish(run, routing_key="mail")
+    assert concord.queue("mail").status().waiting == 1
 """
 
 
@@ -141,7 +147,7 @@ def test_the_fixtures_give_each_test_a_store_and_leave_no_process(pytester, monk
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.setenv("CONCORD_TIMEOUT", str(PATIENCE))
     pytester.makepyfile(USERS_TESTS)
-    pytester.runpytest_subprocess("-p", "concord_kv.pytest_plugin").assert_outcomes(passed=5)
+    pytester.runpytest_subprocess("-p", "concord_kv.pytest_plugin").assert_outcomes(passed=7)
     programs = (pytester.path / "programs").read_text().split()
     assert len(programs) == 3 and not any(is_running(pid) for pid in programs)
     assert not (pytester.path / "production").exists()

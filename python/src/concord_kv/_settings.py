@@ -6,7 +6,7 @@ No error quotes an endpoint or a URI, because they can contain a password.
 import os
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from urllib.parse import unquote
 
 from ._errors import OpenError
@@ -23,6 +23,8 @@ _UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
 class Settings:
     endpoints: Sequence[Endpoint]
     timeout: float
+    # Whether they are those of the URI `concord://`. An adapter keeps its client for the life of the process.
+    is_of_variables: bool = False
 
     def __post_init__(self) -> None:
         if not self.endpoints:
@@ -60,7 +62,7 @@ def of_environment() -> Settings:
 def of_uri(uri: str) -> Settings:
     """A URI has no options. The timeout and the certificates come from the variables."""
     if uri == "concord://":
-        return of_environment()
+        return replace(of_environment(), is_of_variables=True)
     if directory := re.fullmatch(r"concord://(/[^?#]*)", uri):
         return of_directory(unquote(directory[1]), _timeout())
     servers = re.fullmatch(r"concord(?:\+(https))?://(?::([^@]+)@)?([^@/?#.][^@/?#]*)/?", uri)

@@ -9,6 +9,9 @@ from functools import partial
 Duration = float | timedelta
 Time = float | datetime
 
+# The longest TTL of the store, and the longest time limit of a job.
+LONGEST_SECONDS = 100 * 365 * 86400
+
 # The clock for all timeouts and leases. It also runs while the machine is suspended, as leases on other machines do.
 # Unlike `time.monotonic`, libraries that freeze the time of a test leave it alone.
 steady_clock: Callable[[], float] = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))

@@ -26,15 +26,20 @@ _POLL_SECONDS = 0.01
 
 @pytest.fixture
 def concord_directory(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """The directory of a temporary store, which `from_env` uses too. Its handles and its program end with the test."""
+    """The directory of a temporary store, which `from_env` and `concord://` use too. All that ends with the test."""
     directory = tmp_path_factory.mktemp("concord").resolve()
     monkeypatch.setenv("CONCORD_DATA_DIR", str(directory))
     monkeypatch.delenv("CONCORD_ENDPOINTS", raising=False)
+    adapters = {client: client.settings for client in all_clients() if client.settings.is_of_variables}
+    for client in adapters:
+        client.use(_settings.of_uri("concord://"))
     yield directory
     # A handle with a lock or a worker would start the program again.
     for client in all_clients():
         if client.settings.endpoints[0].name == str(directory):
             _close(client)
+    for client, settings in adapters.items():
+        client.use(settings)
     _stop_program(directory)
 
 

@@ -12,9 +12,10 @@ from .._operations import ends
 from .._operations.claimer import Claimer, Rules
 from .._operations.claims import Claim, WorkerLease
 from .._operations.outages import Outage
+from .._times import LONGEST_SECONDS
 from . import _envelopes, _redelivery, _revocations
 from ._prefetch import UNDELIVERED_MAX, Prefetch
-from ._store import FOR_EVER_SECONDS, Unreachable, queue_name, translate
+from ._store import Unreachable, queue_name, translate
 
 # How long a job may wait for room, and how soon the loss of a lease is noticed.
 _WAIT_SECONDS = 1
@@ -42,7 +43,7 @@ class Sink(Protocol):
 
 def claimer_of(client: Client, queue: str, ttl: float) -> Claimer:
     """Retries and time limits are Celery's."""
-    return Claimer(client, Rules(queue_name(queue), _ATTEMPTS, (0, 0), FOR_EVER_SECONDS, ttl))
+    return Claimer(client, Rules(queue_name(queue), _ATTEMPTS, (0, 0), LONGEST_SECONDS, ttl))
 
 
 async def without_crashes(claims: list[Claim]) -> list[Claim]:

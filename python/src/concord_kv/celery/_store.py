@@ -15,14 +15,12 @@ from .._drivers.threads import Threads, finish
 from .._errors import Error, Unavailable, is_forgotten, is_outdated, is_throttled
 from .._names import escape_name
 from .._operations.outages import Outage
-from .._times import encode_duration
+from .._times import LONGEST_SECONDS, encode_duration
 from .._transport.call import Call
 from .._transport.messages import Request
 from .._values import Fields
 
 PREFIX = "@celery:"
-# The longest TTL of the store, and the longest time limit of a job.
-FOR_EVER_SECONDS = 100 * 365 * 86400
 _NAME_BYTES_MAX = 512
 _PAUSE_SECONDS = 0.1
 
@@ -43,7 +41,7 @@ def queue_name(name: str) -> str:
 
 
 def encode_ttl(seconds: float) -> str:
-    return encode_duration(min(seconds, FOR_EVER_SECONDS))
+    return encode_duration(min(seconds, LONGEST_SECONDS))
 
 
 def is_in_task() -> bool:

@@ -18,7 +18,7 @@ from .._client import Client
 from .._drivers import Driver, Operation, T
 from .._drivers.threads import Threads, finish
 from .._errors import Error
-from .._times import seconds
+from .._times import LONGEST_SECONDS, seconds
 from .._transport.call import Call
 from .._transport.messages import Request
 from .._transport.scope import Scope
@@ -30,8 +30,6 @@ __all__ = ["Cache"]
 _TENANT_DEFAULT = "django-cache"
 _is_tenant_id = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,120}").fullmatch
 _MAX_BYTES = range(1024, 2**63)
-# The longest TTL of the store is 100 years.
-_TTL_SECONDS_MAX = 100 * 365 * 86400
 
 
 class _PatientClient(Client):
@@ -103,7 +101,7 @@ class Cache(BaseCache):
         elif not isinstance(timeout, int):
             # Django's cache for Redis also takes a Decimal, or the text of a variable.
             timeout = float(timeout)
-        return None if timeout > _TTL_SECONDS_MAX else seconds(float(max(timeout, 0)))
+        return None if timeout > LONGEST_SECONDS else seconds(float(max(timeout, 0)))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         value = self._run(self._entries.get(self._key(key, version)))

@@ -14,11 +14,10 @@ from django.core.exceptions import ImproperlyConfigured
 from .. import Concord, ConditionFailed, _settings
 from .._client import Client
 from .._drivers.threads import Threads
+from .._times import LONGEST_SECONDS
 
 # An expired session stays for this long without data, because its request may save it again.
 _EXPIRED_SECONDS = 60
-# The longest TTL of the store is 100 years.
-_TTL_SECONDS_MAX = 100 * 365 * 86400
 
 
 @functools.lru_cache(maxsize=8)
@@ -79,7 +78,7 @@ class SessionStore(SessionBase):
             raise UpdateError
         age = self.get_expiry_age()
         value = self.encode(data) if age > 0 else None
-        ttl = min(age, _TTL_SECONDS_MAX) if age > 0 else _EXPIRED_SECONDS
+        ttl = min(age, LONGEST_SECONDS) if age > 0 else _EXPIRED_SECONDS
         try:
             _db().put(self._key(session_key), value, ttl=ttl, absent=must_create, present=not must_create)
         except ConditionFailed:
