@@ -118,6 +118,17 @@ fn by_name(mut tokens: Json) -> Json {
     tokens
 }
 
+/// A node that stalls for some seconds extends its leases.
+fn unextended(lease: &Json, old: &Json) -> Json {
+    let mut lease = lease.clone();
+    let deadlines = lease["expires_at"].as_u64().zip(old["expires_at"].as_u64());
+    let extension = deadlines.and_then(|(now, before)| now.checked_sub(before));
+    if extension.is_some_and(|millis| Duration::from_millis(millis) < PATIENCE) {
+        lease["expires_at"] = old["expires_at"].clone();
+    }
+    lease
+}
+
 /// Everything that the old release was asked is answered as it did.
 async fn answers_as_before(set: &str, node: &Concord) {
     let url = format!("http://{}", node.http_address().unwrap());
@@ -143,6 +154,7 @@ async fn answers_as_before(set: &str, node: &Concord) {
         };
         let (part, expected) = match path {
             "/tokens" => (by_name(part.clone()), by_name(old[name].clone())),
+            _ if path.starts_with("/leases/") => (unextended(part, &old[name]), old[name].clone()),
             _ => (part.clone(), old[name].clone()),
         };
         assert!(says(&part, &expected), "{path}: {part}\ninstead of {expected}");
