@@ -30,12 +30,10 @@ def pytest_collection_modifyitems(config, items):
 
 
 @pytest.fixture(autouse=True)
-def worker_that_logs(request):
-    """One class expects that an earlier test has started the worker, and that it logs at the level INFO."""
+def started_worker(request):
+    """One class expects that an earlier test has started the worker."""
     if "::test_trace_log_arguments::" in request.node.nodeid:
         request.getfixturevalue("celery_session_worker")
-        for logger in ["celery.worker.strategy", "celery.app.trace"]:
-            request.getfixturevalue("caplog").set_level("INFO", logger)
 
 
 def pytest_runtest_logstart(nodeid):

@@ -67,6 +67,8 @@ class Suite:
         command += ["-o", "python_classes=test_*"]
         with tempfile.TemporaryDirectory(dir=Path.cwd()) as scratch, log.open("w") as output:
             variables = {"SUITE_STORE": self.store, "SUITE_RESULTS": self.results.directory, "SUITE_SCRATCH": scratch}
+            # Some tests read the worker's log.
+            variables["WORKER_LOGLEVEL"] = "INFO"
             process = subprocess.Popen(
                 [*command, f"--basetemp={scratch}/tmp", *arguments],
                 cwd=self.source,
