@@ -112,6 +112,19 @@ def test_a_worker_that_has_lost_its_lease_reconnects(shop, db):
     wait_for(lambda: is_drained(db))
 
 
+def test_an_idle_worker_binds_its_queue_again_after_a_restore(shop, db, directory, tmp_path):
+    concord = ["concord", "--dir", directory, "backup"]
+    db.put("before", "the worker")
+    subprocess.run([*concord, "create", "--to", tmp_path / "early.backup"], check=True)
+    shop = shop()
+    shop.worker()
+    wait_for(lambda: db.queue("celery").status().workers)
+    subprocess.run([*concord, "restore", tmp_path / "early.backup", "--yes"], check=True)
+    wait_for(lambda: db.get("@celery:binding:celery:celery:celery"))
+    assert get(shop.s("echo", 1).apply_async(exchange="celery", routing_key="celery", declare=[])) == 1
+    shop.wait_until_ready()
+
+
 @pytest.mark.parametrize("serializer", ["json", "pickle"])
 def test_a_revocation_waits_for_a_worker_and_lasts_beyond_the_due_time(shop, db, serializer):
     shop = shop(task_serializer=serializer, accept_content=["json", serializer])

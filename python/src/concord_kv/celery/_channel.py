@@ -227,6 +227,9 @@ class Channel(StdChannel):
         self._prefetch.free(unacknowledged=1, undelivered=1)
         self._start_settlements().give_back(claim)
 
+    def repair_bindings(self, queue: str) -> None:
+        self._topology.repair(queue)
+
     def _settle(self, tag: int) -> Claim | None:
         """A broadcast has no claim. Nor has a message any more whose channel is closed."""
         claim = self._unsettled.pop(tag, None) if self._pid == os.getpid() else None

@@ -25,6 +25,8 @@ class Owner(Protocol):
     def give_back(self, claim: Claim) -> None:
         """Returns a message that was not delivered."""
 
+    def repair_bindings(self, queue: str) -> None: ...
+
 
 class Consumer:
     def __init__(self, owner: Owner, inbox: Inbox, queue: str, no_ack: bool, callback: Callable[..., object]) -> None:
@@ -62,6 +64,9 @@ class Consumer:
             raise error.with_traceback(None)
 
         self._inbox.put([raise_error])
+
+    def repair_bindings(self) -> None:
+        self._owner.repair_bindings(self.queue)
 
     def cancel(self) -> None:
         with self._lock:

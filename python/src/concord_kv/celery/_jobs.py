@@ -12,7 +12,8 @@ from .._operations import ends
 from .._operations.claimer import Claimer, Rules
 from .._operations.claims import Claim, WorkerLease
 from .._operations.outages import Outage
-from .._times import LONGEST_SECONDS
+from .._times import LONGEST_SECONDS, steady_clock
+from .._transport.messages import POLL_SECONDS_MAX
 from . import _envelopes, _redelivery, _revocations
 from ._prefetch import UNDELIVERED_MAX, Prefetch
 from ._store import Unreachable, queue_name, translate
@@ -39,6 +40,8 @@ class Sink(Protocol):
     def offer(self, deliveries: list[Delivery]) -> None: ...
 
     def fail(self, error: Exception) -> None: ...
+
+    def repair_bindings(self) -> None: ...
 
 
 def claimer_of(client: Client, queue: str, ttl: float) -> Claimer:
@@ -75,7 +78,9 @@ class JobFeed:
         self._prefetch = prefetch
         self._is_alone = is_alone
         self._sink = sink
-        self._lease: WorkerLease | None = None
+        # Just below the time for which a claim waits.
+        self._repair_seconds = min(ttl / 3, POLL_SECONDS_MAX) * 0.9
+        self._repaired_at = steady_clock()
         self.has_ended = False
 
     def start(self) -> None:
@@ -102,6 +107,9 @@ class JobFeed:
                 self._check_lease()
                 if claims:
                     self._sink.offer(await self._deliveries(claims))
+                if steady_clock() >= self._repaired_at + self._repair_seconds and self._goes_on():
+                    self._sink.repair_bindings()
+                    self._repaired_at = steady_clock()
             # Celery cancels its consumers long before their tasks end.
             while (lease := self._claimer.lease) and lease.claims and not lease.scope.is_over():
                 await lease.client.driver.sleep(_WAIT_SECONDS / 10)
@@ -115,13 +123,11 @@ class JobFeed:
     def _check_lease(self) -> None:
         """Celery drops its prefetched tasks when it reconnects. Other workers may have them now."""
         if (lost := self._lost_lease()) and self._goes_on():
-            raise Unreachable(f"the lease of {lost.name} has ended, and its messages have returned to the queue")
-        self._lease = self._claimer.lease
+            raise Unreachable(f"the lease of {lost.name} has ended: it has expired, or the store was replaced")
 
     def _lost_lease(self) -> WorkerLease | None:
-        """A lease without jobs is simply replaced."""
-        lease = self._lease
-        return lease if lease and lease.scope.is_over() and lease.claims else None
+        lease = self._claimer.lease
+        return lease if lease and lease.scope.is_over() else None
 
     async def _claim(self) -> list[Claim]:
         """Returns claims for which room is reserved."""

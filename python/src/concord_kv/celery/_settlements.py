@@ -81,7 +81,6 @@ class Settlements:
                 self._note_reported([job.claim])
 
     async def _return(self, job: _Return) -> None:
-        # The claims of an ended lease stay listed, so that its feed notices their loss.
         if job.claim.lease.scope.is_over():
             return
         if not (job.is_redelivery and await _redelivery.requeue(job.claim, job.keeps_place)):

@@ -1,5 +1,6 @@
 """The exchanges, queues and bindings that one connection has declared."""
 
+import contextlib
 import os
 import threading
 from typing import NamedTuple
@@ -12,6 +13,7 @@ from .._drivers.native import native_threads
 from .._drivers.threads import finish
 from .._errors import Error, NotFound
 from .._log import log
+from .._operations import keys
 from .._operations.leases import Lease
 from .._times import encode_duration, steady_clock
 from .._transport.messages import Request
@@ -142,6 +144,15 @@ class Topology:
         own = (binding for binding in self._bindings.copy() if binding.exchange == exchange)
         return found or [binding for binding in own if not binding.is_listener and binding.matches(routing_key)]
 
+    def repair(self, queue: str) -> None:
+        """Stores the bindings of a queue again that a restore has removed. After an error, the next call does that."""
+        if self._queues.get(queue, QueueOptions()).auto_deletes:
+            return
+        own = {binding.key(): binding for binding in self._bindings.copy() if binding.queue == queue}
+        with contextlib.suppress(Error):
+            for key in own.keys() - finish(keys.get_many(self._client, list(own))).keys():
+                commit(self._client, {"success": [{"put": {"key": key, "value": own[key].value()}}]})
+
     def listeners(self, queue: str) -> list[Binding]:
         return [binding for binding in self._bindings.copy() if binding.queue == queue and binding.is_listener]
 
@@ -173,8 +184,8 @@ class Topology:
             return False
         return True
 
-    def _delete(self, keys: list[str]) -> None:
-        for key in keys:
+    def _delete(self, binding_keys: list[str]) -> None:
+        for key in binding_keys:
             commit(self._client, {"success": [{"delete": {"key": key}}]})
 
     def _lock(self) -> threading.RLock:

@@ -271,7 +271,7 @@ impl Folder {
             (false, _) => Err(of_original(&format!("{setting} ({})", self.path))),
             (true, false) => Err(format!(
                 "{setting} ({}) is missing here, or is another folder than the program sees: run this process where the \
-                 program runs. If the folder is lost, start the program, which creates it again",
+                 program runs. If the folder is lost, start the program or `concord serve` to create it again",
                 self.path
             )),
             (true, true) => Ok(path),

@@ -18,8 +18,8 @@ use super::needs::{AuditNeeds, memory_of};
 use super::record::{self, Found, Usage};
 use super::{Opener, copy, unused};
 use crate::configuration::config::Config;
-use crate::os;
 use crate::lifecycle::local::directory_facts::Gaps;
+use crate::os;
 
 const FROM_ARCHIVE: &str = "cluster.from_archive";
 const PEERS: &str = "peers";
