@@ -30,16 +30,36 @@ ROWS: dict[str, tuple[int, int, dict[str, Work]]] = {
         5000,
         {"Concord": stores.get_concord, "redis-py": stores.get_redis, "redis-py, Unix socket": stores.get_redis_socket},
     ),
+    "tcp-put": (1, 3000, {"Concord": stores.put_concord_tcp, "redis-py": stores.put_redis}),
     "put": (8, 1000, {"Concord": stores.put_concord, "diskcache": stores.put_diskcache}),
     "jobs": (4, 1000, {"Concord": stores.jobs_concord, "huey": stores.jobs_huey, "Dramatiq": stores.jobs_dramatiq}),
     "batches": (4, 1000, {"Concord": stores.batches_concord, "huey": stores.jobs_huey}),
 }
 
 
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return free.getsockname()[1]
+
+
+@contextlib.contextmanager
+def concord_server(directory: str) -> Iterator[str]:
+    """Runs the program beside the interpreter as a server on TCP, and yields its URL."""
+    address = f"127.0.0.1:{free_port()}"
+    program = os.path.join(os.path.dirname(sys.executable), "concord")
+    command = [program, "start", "--data-dir", f"{directory}/server", "--http", address]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
+        try:
+            with concord_kv.connect(f"http://{address}", timeout=PATIENCE) as db:
+                db.get("wait for the start")
+            yield f"http://{address}"
+        finally:
+            server.kill()
+
+
 @contextlib.contextmanager
 def redis_server(directory: str) -> Iterator[int]:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--unixsocket", "redis.sock"]
     command += ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
     # Cargo sets this variable for the compiler. The allocator of Redis would read it too.
@@ -53,7 +73,7 @@ def redis_server(directory: str) -> Iterator[int]:
             server.kill()
 
 
-def operations_per_second(directory: str, redis_port: int, processes: int, count: int, work: Work) -> float:
+def operations_per_second(directory: str, servers: tuple[int, str], processes: int, count: int, work: Work) -> float:
     context = multiprocessing.get_context("fork")
     started = context.Value("d", 0)
     ends = context.Queue()
@@ -62,7 +82,7 @@ def operations_per_second(directory: str, redis_port: int, processes: int, count
         started.value = started.value or time.monotonic()
 
     start = context.Barrier(processes, note_start, PATIENCE)
-    run = stores.Run(directory, redis_port, count, start, context.Value("q", processes * count), context.Event())
+    run = stores.Run(directory, *servers, count, start, context.Value("q", processes * count), context.Event())
     children = [context.Process(target=lambda: ends.put(work(run)), daemon=True) for _ in range(processes)]
     for child in children:
         child.start()
@@ -99,12 +119,13 @@ def main() -> None:
     with (
         tempfile.TemporaryDirectory(dir=os.environ.get("CONCORD_BENCH_DIR")) as directory,
         redis_server(directory) as port,
+        concord_server(directory) as url,
         concord_kv.open(f"{directory}/concord") as db,
     ):
         db.get("keep the program running")
         for row, (processes, count, works) in ROWS.items():
             if options.only in (None, row):
-                measure = partial(operations_per_second, directory, port, processes, count)
+                measure = partial(operations_per_second, directory, (port, url), processes, count)
                 compare(row, options.rounds, {store: partial(measure, work) for store, work in works.items()})
     if options.only in (None, "import"):
         modules = {"Concord": "concord_kv", "redis-py": "redis"}

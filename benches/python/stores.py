@@ -30,6 +30,7 @@ class Run:
 
     directory: str
     redis_port: int
+    concord_url: str
     # The operations of each process.
     count: int
     start: Barrier
@@ -100,6 +101,18 @@ def get_redis_socket(run: Run) -> float:
 def put_concord(run: Run) -> float:
     db = run.concord()
     return run.puts(db.put, db.get)
+
+
+def put_concord_tcp(run: Run) -> float:
+    db = concord_kv.connect(run.concord_url)
+    db.get("connect")
+    return run.puts(db.put, db.get)
+
+
+def put_redis(run: Run) -> float:
+    client = run.redis()
+    client.ping()
+    return run.puts(client.set, lambda key: client.get(key).decode())
 
 
 def put_diskcache(run: Run) -> float:

@@ -8,6 +8,8 @@ pub mod compare;
 pub mod far;
 pub mod fixture;
 #[cfg(feature = "generator")]
+pub mod instructions;
+#[cfg(feature = "generator")]
 pub mod load;
 #[cfg(feature = "generator")]
 pub mod local;

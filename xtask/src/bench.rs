@@ -6,11 +6,13 @@
 
 pub(crate) mod embedded;
 mod instructions;
+mod sync_delay;
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use self::sync_delay::SyncDelay;
 use crate::args::Args;
 use crate::{Failure, python, shell};
 
@@ -32,21 +34,11 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
                     .args(args.into_rest()),
             )
         }
-        Some("compare") => {
-            let with_hiqlite = args.flag("--hiqlite");
-            let program = if args.flag("--jobs") {
-                embedded::prepare_jobs()?
-            } else if args.flag("--python") {
-                python::benchmark(args.file("--program")?)?
-            } else if args.flag("--embedded") || with_hiqlite {
-                embedded::prepare(with_hiqlite)?
-            } else {
-                shell::say("Comparing servers. For redb and SQLite, add --embedded; for hiqlite, --hiqlite.");
-                generator("compare")?
-            };
-            continue_as(program, args)
+        Some("compare") => compare(args),
+        Some("capacity") => continue_as(generator("capacity", &[])?, args),
+        Some(_) if args.flag("--release") => {
+            continue_as(generator("instructions", &["concord-task-puts"])?, args)
         }
-        Some("capacity") => continue_as(generator("capacity")?, args),
         Some(_) => {
             let is_update = args.flag("--update");
             args.finish()?;
@@ -64,13 +56,37 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     }
 }
 
+/// The `bench compare` command.
+fn compare(mut args: Args) -> Result<(), Failure> {
+    let (with_hiqlite, delay) = (args.flag("--hiqlite"), SyncDelay::take(&mut args)?);
+    let mut program = if args.flag("--jobs") {
+        embedded::prepare_jobs()?
+    } else if args.flag("--python") {
+        python::benchmark(args.file("--program")?)?
+    } else if args.flag("--embedded") || with_hiqlite {
+        embedded::prepare(with_hiqlite)?
+    } else {
+        let stores = delay
+            .map(|_| sync_delay::servers(args.value("--stores")?))
+            .transpose()?;
+        shell::say("Comparing servers. For redb and SQLite, add --embedded; for hiqlite, --hiqlite.");
+        let mut program = generator("compare", &[])?;
+        program.args(stores.map(|stores| format!("--stores={stores}")));
+        program
+    };
+    if let Some(delay) = delay {
+        delay.add_to(&mut program, &shell::target())?;
+    }
+    continue_as(program, args)
+}
+
 /// The gate for counts of instructions.
 pub(crate) fn check_instructions() -> Result<(), Failure> {
     instructions::run(false)
 }
 
-/// Builds the server and the load generator, and returns this command of the load generator.
-fn generator(command: &str) -> Result<Command, Failure> {
+/// Builds the server, the load generator and further programs, and returns this command of the load generator.
+fn generator(command: &str, programs: &[&str]) -> Result<Command, Failure> {
     // In one build, so that both use the same features of their dependencies.
     let mut build = shell::cargo(&["build", "--locked", "--release", "--package", "concord-server"]);
     build
@@ -83,6 +99,7 @@ fn generator(command: &str) -> Result<Command, Failure> {
             "--bin",
             "concord-bench",
         ])
+        .args(programs.iter().flat_map(|program| ["--bin", program]))
         .args(["--message-format", "json-render-diagnostics"]);
     shell::say("Building the release. The first time takes minutes.");
     let messages = shell::output(build.stderr(Stdio::inherit()))?;

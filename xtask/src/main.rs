@@ -76,9 +76,13 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
                             or with --jobs a queue beside apalis
   bench compare --python [--program PATH] ARGS
                             the Python package beside redis-py, diskcache, huey and Dramatiq
+  bench compare --sync-delay MS ...
+                            any of these on a simulated slower disk: each sync takes so much longer
   bench capacity ARGS       memory, disk and restart of large stores, beside etcd; `bench capacity --help`
   bench instructions [--update]
                             counts of instructions, against the committed ones
+  bench instructions --release ARGS
+                            the counts of whole requests in the release build; `--help` lists its flags
   cluster [--nodes 3] [--base-port 4001] [--dir DIR] [--release] [--restart]
                             a cluster of real processes on this machine, until Ctrl-C
   console [--chromium PATH] [--nginx PATH] [--program PATH] [--pictures DIR]

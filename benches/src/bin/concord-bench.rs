@@ -1,5 +1,5 @@
-//! The load generator's command line. With `compare` or `capacity` as the first word, it starts the stores that it
-//! measures.
+//! The load generator's command line. With `compare`, `capacity` or `instructions` as the first word, it starts the
+//! stores that it measures.
 
 #![expect(
     clippy::print_stdout,
@@ -16,6 +16,7 @@ use clap::Parser;
 use concord_benches::capacity::{CapacityOptions, capacity};
 use concord_benches::compare::{CompareOptions, compare};
 use concord_benches::far::{FarOptions, far};
+use concord_benches::instructions::{InstructionsOptions, instructions};
 use concord_benches::load::constant::Constant;
 use concord_benches::load::driver::{Driver, Nothing, Watch};
 use concord_benches::load::embedded::Embedded;
@@ -63,6 +64,10 @@ fn main() -> ExitCode {
     } else if words.get(1).is_some_and(|word| word == "capacity") {
         words.remove(1);
         measure_capacity(&CapacityOptions::parse_from(words))
+    } else if words.get(1).is_some_and(|word| word == "instructions") {
+        words.remove(1);
+        let options = InstructionsOptions::parse_from(words);
+        block_on(0, instructions(&options, &|line| println!("{line}"))).map(|()| true)
     } else {
         load_store(&Options::parse_from(words))
     };

@@ -140,7 +140,16 @@ impl Cluster {
         &mut self,
         attempt: impl AsyncFn() -> Result<T, String>,
     ) -> Result<T, String> {
-        let deadline = Instant::now() + READY_WITHIN;
+        self.ready_within(READY_WITHIN, attempt).await
+    }
+
+    /// Does the same with another time limit.
+    pub(crate) async fn ready_within<T>(
+        &mut self,
+        limit: Duration,
+        attempt: impl AsyncFn() -> Result<T, String>,
+    ) -> Result<T, String> {
+        let deadline = Instant::now() + limit;
         loop {
             for node in &mut self.nodes {
                 node.check()?;
@@ -152,7 +161,7 @@ impl Cluster {
                 Err(_) => "no answer".to_owned(),
             };
             if Instant::now() + RETRY_AFTER > deadline {
-                return Err(format!("not ready after {} s: {why}", READY_WITHIN.as_secs()));
+                return Err(format!("not ready after {} s: {why}", limit.as_secs()));
             }
             tokio::time::sleep(RETRY_AFTER).await;
         }

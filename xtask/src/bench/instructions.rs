@@ -5,8 +5,8 @@
 //! Without it, the check says that it counts nothing, and succeeds.
 //!
 //! An optimized build of the whole server would take minutes. So only the state machine and the log are optimized, and
-//! the HTTP request belongs to the build of the tests.
-//! The count of the request therefore shows whether it does more work, not how fast it is.
+//! the whole requests belong to the build of the tests. Their counts therefore show whether they do more work, not how
+//! fast they are. `concord-bench instructions` counts those of the release build.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -141,6 +141,7 @@ const OURS: [(&str, &[&str]); 27] = [
             "concord-raft",
             "concord-net",
             "concord-audit",
+            "concord-node",
             "concord-handle",
             "concord-kv",
             "concord-client",
