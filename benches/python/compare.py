@@ -48,7 +48,8 @@ def concord_server(directory: str) -> Iterator[str]:
     address = f"127.0.0.1:{free_port()}"
     program = os.path.join(os.path.dirname(sys.executable), "concord")
     command = [program, "start", "--data-dir", f"{directory}/server", "--http", address]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("CONCORD_")}
+    with subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL) as server:
         try:
             with concord_kv.connect(f"http://{address}", timeout=PATIENCE) as db:
                 db.get("wait for the start")
