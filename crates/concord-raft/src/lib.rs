@@ -26,7 +26,6 @@ pub mod blocking;
 mod cluster_id;
 mod codec;
 pub mod config;
-mod deadline_timer;
 pub mod error;
 mod generation;
 mod host;
