@@ -152,9 +152,12 @@ def memory_with_delayed_tasks(name: str, count: int) -> tuple[float, float]:
         shares = [len(range(number, count, senders)) for number in range(senders)]
         with ProcessPoolExecutor(senders, FORK) as pool:
             list(pool.map(partial(send_for_tomorrow, store.uri), shares))
+        # A worker on Redis can need minutes to take them all, so only a standstill fails.
+        while (seen := store.count_delayed()) < count:
+            processes.wait(f"{name} has more than {seen} delayed tasks", lambda: store.count_delayed() > seen)  # noqa: B023
+            time.sleep(1)
         # This task is behind all others in the queue.
         in_child(call_once, store.uri)
-        processes.wait(f"{name} has {count} delayed tasks", lambda: store.count_delayed() == count)
         return processes.mebibytes(processes.with_children(worker)), processes.mebibytes([store.pid])
 
 
