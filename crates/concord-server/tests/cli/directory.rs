@@ -180,7 +180,7 @@ async fn a_command_opens_no_port_and_passes_no_file_to_its_child() {
     let db = Concord::open(config(dir)).await.unwrap();
     db.shutdown().await.unwrap();
     // The command is the owner here. Its child has neither its locks nor its sockets.
-    let inherited = ok(dir, "lock l -- ls -l /proc/self/fd");
+    let inherited = ok(dir, "lock l --ttl 2m -- ls -l /proc/self/fd");
     assert!(inherited.contains("/fd"), "{inherited}");
     assert!(
         !inherited.contains("/data/") && !inherited.contains("socket"),
@@ -193,7 +193,7 @@ async fn a_command_opens_no_port_and_passes_no_file_to_its_child() {
     command
         .arg("--dir")
         .arg(dir)
-        .args(["lock", "l", "--", "sh", "-c", &script]);
+        .args(["lock", "l", "--ttl", "2m", "--", "sh", "-c", &script]);
     let listed = command.arg(dir).output().unwrap();
     let (files, tcp) = stdout(&listed).split_once("TCP\n").unwrap();
     let sockets: Vec<_> = files
