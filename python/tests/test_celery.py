@@ -182,9 +182,9 @@ def test_chords_keep_order_and_shape_and_leave_only_an_expiring_key(shop, db):
     shop.open_gate()
     assert get(slow_first) == ["a", "b", 3]
     assert get(chord((s("echo", number) for number in range(150)), s("echo")).delay()) == list(range(150))
-    # Celery 5.5 gives all tasks of a replacement the same position.
+    # Celery gives an added task the position of its parent. Release 5.5 also does that for a replacement.
     assert get(chord([s("echo", 1), s("spread", [2, 2])], s("echo")).delay()) == [1, [2, 2]]
-    assert get(chord([s("recruit", "recruited")], s("echo")).delay()) == ["recruiter", "recruited"]
+    assert set(get(chord([s("recruit", "recruited")], s("echo")).delay())) == {"recruiter", "recruited"}
     assert get(chord([s("echo", 1), chord([s("echo", 2)], s("echo"))], s("echo")).delay()) == [1, [2]]
     assert get(chord([s("echo", 1, ignore_result=True)], s("echo")).delay()) == [1]
     failed = chord([s("echo", 1), s("fail", "member")], s("note", "body")).delay()
