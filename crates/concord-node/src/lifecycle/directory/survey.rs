@@ -217,7 +217,6 @@ impl Survey {
         Gaps {
             archive: self.archive_gap().map(str::to_owned),
             scheduled_backups: backups_gap.filter(|_| has_schedule),
-            audit: self.facts.audit_gap.clone(),
         }
     }
 }

@@ -19,12 +19,11 @@ pub(crate) struct Problem {
 /// Returns the declarations that do not apply. `None` if only the owner has a say in the directory. Blocks.
 pub(crate) type Problems = Arc<dyn Fn() -> Option<Vec<Problem>> + Send + Sync>;
 
-/// Why this process does not see the files of each safeguard that the directory declares.
+/// Why this process does not see the archive or the scheduled backups that the directory declares.
 #[derive(Debug)]
 pub(crate) struct Gaps {
     pub(crate) archive: Option<String>,
     pub(crate) scheduled_backups: Option<String>,
-    pub(crate) audit: Option<String>,
 }
 
 /// What a node that only reads has found in the backups and the archive.

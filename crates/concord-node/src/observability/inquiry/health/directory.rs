@@ -18,7 +18,6 @@ use crate::lifecycle::local::directory_facts::StoppedFiles;
 pub(super) const SETTINGS: &str = "settings";
 const BACKUPS: &str = "backups";
 const ARCHIVE: &str = "archive";
-const AUDIT: &str = "audit";
 
 /// Returns the findings of a node that only reads. Its other checks assume that it writes the backups and the archive.
 fn check_stopped(node: &LocalNode, files: &StoppedFiles) -> Vec<HealthFinding> {
@@ -45,11 +44,7 @@ fn check_stopped(node: &LocalNode, files: &StoppedFiles) -> Vec<HealthFinding> {
             None => {}
         }
     }
-    let mut audit = Check::new(AUDIT);
-    if let Some(gap) = &files.gaps.audit {
-        audit.add(Warning, "this command cannot check the audit log".to_owned(), gap);
-    }
-    [backups.found, archive.found, audit.found].concat()
+    [backups.found, archive.found].concat()
 }
 
 fn check_archive(read: Result<Revision, &Error>, revision: Revision, check: &mut Check) {
