@@ -29,8 +29,10 @@ use tokio::{task, time};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-const REQUEST: &[u8] =
+const GET: &[u8] =
     b"GET /api/v1/kv/greeting HTTP/1.1\r\nHost: localhost\r\nAccept: application/octet-stream\r\n\r\n";
+const PUT_HEAD: &[u8] = b"PUT /api/v1/kv/greeting HTTP/1.1\r\nHost: localhost\r\n\
+    Content-Type: application/octet-stream\r\nContent-Length: 100\r\n\r\n";
 const VALUE: &[u8] = &[7; 100];
 /// The requests before each count. They open the connection and fill caches.
 const FIRST_REQUESTS: usize = 16;
@@ -86,10 +88,14 @@ fn main() -> Result<(), Failure> {
     lock(&client).connection = Some(connection);
 
     let stopped = runtime.block_on(async { stop_clock() });
+    lock(&client).choose(GET.to_vec(), VALUE);
     request(&runtime, &client, FIRST_REQUESTS)?;
     measured_request(&runtime, &client)?;
     put_in_task(&runtime, &node, FIRST_REQUESTS)?;
     measured_task_put(&runtime, &node)?;
+    lock(&client).choose([PUT_HEAD, VALUE].concat(), b"}");
+    request(&runtime, &client, FIRST_REQUESTS)?;
+    measured_http_put(&runtime, &client)?;
     let mut jobs = runtime.block_on(async { Jobs::start(&node) });
     runtime.block_on(jobs.run(FIRST_REQUESTS))?;
     measured_job(&runtime, &mut jobs)?;
@@ -100,7 +106,7 @@ fn main() -> Result<(), Failure> {
         time::resume();
         node.shutdown().await
     })?;
-    for operation in ["request", "task_put", "job"] {
+    for operation in ["request", "task_put", "http_put", "job"] {
         println!("{operation} {REQUESTS}");
     }
     Ok(())
@@ -123,6 +129,11 @@ fn measured_request(runtime: &Runtime, client: &Mutex<Client>) -> Result<(), Fai
 }
 
 #[inline(never)]
+fn measured_http_put(runtime: &Runtime, client: &Mutex<Client>) -> Result<(), Failure> {
+    request(runtime, client, REQUESTS)
+}
+
+#[inline(never)]
 fn measured_task_put(runtime: &Runtime, node: &Concord) -> Result<(), Failure> {
     put_in_task(runtime, node, REQUESTS)
 }
@@ -132,7 +143,7 @@ fn measured_job(runtime: &Runtime, jobs: &mut Jobs) -> Result<(), Failure> {
     runtime.block_on(jobs.run(REQUESTS))
 }
 
-/// Reads a key this many times, one request after the other.
+/// Sends the chosen request this many times, one after the other.
 fn request(runtime: &Runtime, client: &Mutex<Client>, count: usize) -> Result<(), Failure> {
     let (sender, done) = oneshot::channel();
     lock(client).start(count, sender)?;
@@ -198,6 +209,9 @@ fn lock(client: &Mutex<Client>) -> MutexGuard<'_, Client> {
 #[derive(Default)]
 struct Client {
     connection: Option<TcpStream>,
+    request: Vec<u8>,
+    /// The last bytes of a correct response.
+    ending: &'static [u8],
     /// The responses that are still to come.
     expected: usize,
     /// Receives the outcome of all requests.
@@ -205,6 +219,10 @@ struct Client {
 }
 
 impl Client {
+    fn choose(&mut self, request: Vec<u8>, ending: &'static [u8]) {
+        (self.request, self.ending) = (request, ending);
+    }
+
     /// Sends the first of `count` requests.
     fn start(&mut self, count: usize, done: oneshot::Sender<Result<(), String>>) -> Result<(), String> {
         self.expected = count;
@@ -239,7 +257,7 @@ impl Client {
     fn send(&mut self) -> Result<(), String> {
         let connection = self.connection.as_mut().ok_or("no connection")?;
         connection
-            .write_all(REQUEST)
+            .write_all(&self.request)
             .map_err(|error| format!("cannot send a request: {error}"))
     }
 
@@ -252,7 +270,7 @@ impl Client {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
             Err(error) => return Err(format!("cannot read a response: {error}")),
         };
-        if response.starts_with(b"HTTP/1.1 200 ") && response.ends_with(VALUE) {
+        if response.starts_with(b"HTTP/1.1 200 ") && response.ends_with(self.ending) {
             Ok(true)
         } else {
             let response = String::from_utf8_lossy(response);

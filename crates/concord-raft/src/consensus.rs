@@ -13,7 +13,6 @@ pub(crate) mod addressed;
 pub(crate) mod adopted;
 pub mod checksum;
 pub(crate) mod committed_entry;
-pub(crate) mod deadline_timer;
 pub(crate) mod engine;
 #[cfg(test)]
 pub(crate) mod fake;

@@ -26,6 +26,7 @@ pub mod blocking;
 mod cluster_id;
 mod codec;
 pub mod config;
+mod deadline_timer;
 pub mod error;
 mod generation;
 mod host;

@@ -24,6 +24,10 @@ pub const LOG_QUEUE_REQUESTS: usize = 1024;
 /// The largest entry that a caller syncs and applies in its own thread.
 pub(crate) const LONE_WRITE_BYTES_MAX: usize = 32 << 10;
 
+/// How many writes in a row must have met no other write, before they count as lone. Several threads that write would
+/// otherwise often sync alone.
+pub(crate) const ALONE_IN_A_ROW: u32 = 4;
+
 /// The log writer closes a frame at this size. A larger entry gets a frame of its own.
 pub const LOG_FRAME_BYTES: usize = 4 << 20;
 

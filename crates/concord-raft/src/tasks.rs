@@ -11,9 +11,9 @@
 //! The thread of the log runs the group itself after a sync (`TaskGroup::continue_after`). A follower thus syncs and answers
 //! in one step.
 //!
-//! The tasks of a group delay each other. A task that may compute for long calls `leave` first.
+//! A caller that writes alone runs the group in the same way.
 //!
-//! A caller that writes alone runs the group too (`TaskGroup::lead`). The task that applies entries then returns to the group.
+//! The tasks of a group delay each other. A task that may compute for long calls `leave` first, and may `rejoin` afterwards.
 
 mod signal;
 #[cfg(test)]
@@ -25,7 +25,7 @@ use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use futures::future::{BoxFuture, select};
@@ -50,8 +50,6 @@ tokio::task_local! {
 thread_local! {
     /// The way that the task which is being polled can move.
     static MAY_MOVE: Cell<Move> = const { Cell::new(Move::None) };
-    /// Whether this thread is in [`TaskGroup::lead`].
-    static LEADS: Cell<bool> = const { Cell::new(false) };
     /// Whether this thread has run the [`Driver`] of a group.
     static HAS_DRIVEN: Cell<bool> = const { Cell::new(false) };
 }
@@ -93,8 +91,8 @@ pub(crate) async fn leave() {
     request(Move::Leave).await;
 }
 
-/// Continues the calling task in the group that it has left, if a caller has [led](TaskGroup::lead) the group since.
-pub(crate) async fn return_if_led() {
+/// Continues the calling task in the group that it has left. Has no effect on any other task.
+pub(crate) async fn rejoin() {
     request(Move::Return).await;
 }
 
@@ -107,11 +105,6 @@ fn request(wanted: Move) -> impl Future<Output = ()> {
         MAY_MOVE.set(Move::Requested);
         Poll::Pending
     })
-}
-
-/// Returns whether the calling task runs in [`TaskGroup::lead`].
-pub(crate) fn is_led() -> bool {
-    LEADS.get()
 }
 
 /// Returns whether a runtime has run a group in the calling thread.
@@ -128,8 +121,6 @@ struct Shared {
     /// The tasks that run. The thread that polls them holds the lock.
     running: Mutex<Option<Running>>,
     signal: Arc<Signal>,
-    /// Whether a caller has led the group since a task last left it.
-    was_led: AtomicBool,
     /// The source of the seeds that openraft takes its random numbers from.
     seed: u64,
     seeds_used: AtomicU64,
@@ -155,7 +146,6 @@ impl TaskGroup {
             queue: Mutex::default(),
             running: Mutex::default(),
             signal: Arc::default(),
-            was_led: AtomicBool::new(false),
             seed,
             seeds_used: AtomicU64::new(0),
         }))
@@ -227,33 +217,14 @@ impl TaskGroup {
         }
     }
 
-    /// Calls `write`, which returns whether it has run this group for a write of the calling thread.
-    pub(crate) fn lead(&self, write: impl FnOnce() -> bool) -> bool {
-        struct Restore(bool);
-
-        impl Drop for Restore {
-            fn drop(&mut self) {
-                LEADS.set(self.0);
-            }
-        }
-
-        let _outer = Restore(LEADS.replace(true));
-        let has_led = write();
-        self.0.was_led.fetch_or(has_led, Ordering::Relaxed);
-        has_led
-    }
-
     /// Continues a task that has left this group as a task of the runtime, until it ends or returns.
     fn run_outside(&self, task: BoxFuture<'static, ()>) {
-        self.0.was_led.store(false, Ordering::Relaxed);
         let (group, mut task) = (Arc::downgrade(&self.0), Member(Some(task)));
         let outside = poll_fn(move |context| {
-            let wanted_by = group
-                .upgrade()
-                .filter(|group| group.was_led.load(Ordering::Relaxed));
-            let may_move = wanted_by.as_ref().map_or(Move::None, |_| Move::Return);
-            if let (Some(task), Some(group)) = (ready!(task.poll_moving(context, may_move)), wanted_by) {
-                Self(group).add(task);
+            let home = group.upgrade();
+            let may_move = home.as_ref().map_or(Move::None, |_| Move::Return);
+            if let (Some(task), Some(home)) = (ready!(task.poll_moving(context, may_move)), home) {
+                Self(home).add(task);
             }
             Poll::Ready(())
         });

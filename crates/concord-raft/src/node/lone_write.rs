@@ -9,14 +9,12 @@
 //! here. They keep a caller from blocking others, and concurrent writes from losing their shared sync. The conditions
 //! of the log are in `storage/log/shared_writer.rs`.
 
-use std::any::TypeId;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_core::Store;
 use concord_core::machine::Machine;
 use futures::FutureExt as _;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -25,12 +23,11 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::Inner;
+use crate::consensus::adapter::state_machine::lone_entries;
 use crate::consensus::proposer::ProposeError;
 use crate::host::Host;
 use crate::{limits, tasks};
 
-/// How many writes in a row must have met no other write. Several threads that write would otherwise often sync alone.
-const ALONE_IN_A_ROW: u32 = 4;
 /// How long a queued write waits for the next poll of its caller. After that, it takes the usual path.
 const POLL_TIMEOUT: Duration = Duration::from_millis(10);
 
@@ -58,8 +55,7 @@ impl LoneWrites {
     pub(super) fn new<M: Machine>(host: Host) -> Self {
         Self {
             runtime: Handle::current(),
-            // Another machine may block in `apply`, and would then delay consensus.
-            is_possible: host == Host::Thread && TypeId::of::<M>() == TypeId::of::<Store>(),
+            is_possible: host == Host::Thread && lone_entries::is_possible::<M>(),
             alone_in_a_row: AtomicU32::new(0),
         }
     }
@@ -79,12 +75,12 @@ impl LoneWrites {
     fn count(&self, is_alone: bool) -> bool {
         let before = self.alone_in_a_row.load(Ordering::Relaxed);
         let now = if is_alone {
-            ALONE_IN_A_ROW.min(before + 1)
+            limits::ALONE_IN_A_ROW.min(before + 1)
         } else {
             0
         };
         self.alone_in_a_row.store(now, Ordering::Relaxed);
-        now == ALONE_IN_A_ROW
+        now == limits::ALONE_IN_A_ROW
     }
 
     /// Lets the other futures of the caller have a poll. Wakes the proposer if this one gets no further poll.
@@ -137,7 +133,7 @@ impl<M: Machine> Inner<M> {
     fn run_in_caller(&self, proposer: &Waker) -> bool {
         let group = &self.engine.tasks;
         let append = &mut || group.continue_after(|| proposer.wake_by_ref());
-        let write = async { group.lead(|| self.log.write_in_caller(append)) };
+        let write = async { self.log.write_in_caller(append) };
         // The tasks of the group must not run out of the caller's budget for cooperative scheduling.
         unconstrained(write).now_or_never() == Some(true)
     }

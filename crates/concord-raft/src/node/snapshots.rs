@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::{Inner, Node};
 use crate::consensus::adapter::retention::Need;
-use crate::consensus::deadline_timer::DeadlineTimer;
+use crate::deadline_timer::DeadlineTimer;
 use crate::error::StopReason;
 use crate::mutants::mutant;
 use crate::storage::log::LogHealth;

@@ -2,15 +2,16 @@
 //!
 //! openraft's main task publishes its state in seven channels after every message, usually without anyone waiting.
 //! The channel of tokio is made for many waiting tasks: each change takes a lock for each of eight groups of them. This
-//! one has a single group, which costs a third of the instructions.
+//! one has a single list of wakers, so a change that nobody waits for only finds it empty.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::task::{Poll, Waker};
 
 use openraft::{OptionalSend, OptionalSync};
 use openraft_rt::watch::{self, RecvError, SendError};
-use parking_lot::{RwLock, RwLockReadGuard};
-use tokio::sync::Notify;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::task::coop::cooperative;
 
 /// The kind of channel: see the module.
@@ -29,12 +30,70 @@ struct Channel<T> {
     version: AtomicU64,
     senders: AtomicUsize,
     receivers: AtomicUsize,
-    changed: Notify,
+    waiting: Mutex<Waiting>,
+}
+
+/// The receivers that wait for a change.
+#[derive(Debug, Default)]
+struct Waiting {
+    /// The waker of each, with the number of its wait.
+    wakers: Vec<(u64, Waker)>,
+    waits: u64,
+}
+
+impl Waiting {
+    fn remove(&mut self, number: u64) -> Option<Waker> {
+        let position = self.wakers.iter().position(|(found, _)| *found == number)?;
+        Some(self.wakers.remove(position).1)
+    }
+}
+
+/// One wait for a change. It leaves no waker behind when it is dropped.
+struct Wait<'a> {
+    waiting: &'a Mutex<Waiting>,
+    number: Option<u64>,
+}
+
+impl Wait<'_> {
+    fn register(&mut self, waker: &Waker) {
+        let mut waiting = self.waiting.lock();
+        let is_current =
+            |(number, known): &(u64, Waker)| Some(*number) == self.number && known.will_wake(waker);
+        if waiting.wakers.iter().any(is_current) {
+            return;
+        }
+        waiting.waits += 1;
+        let number = waiting.waits;
+        let replaced = self.number.replace(number).and_then(|old| waiting.remove(old));
+        waiting.wakers.push((number, waker.clone()));
+        // Wakers are dropped and woken outside the lock, because that may run any code.
+        drop(waiting);
+        drop(replaced);
+    }
+}
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        drop(self.number.and_then(|number| self.waiting.lock().remove(number)));
+    }
 }
 
 impl<T> Channel<T> {
     fn changes(&self) -> u64 {
         self.version.load(Ordering::Acquire) & !ENDED
+    }
+
+    /// Wakes all that wait. The version must have changed before.
+    fn notify(&self) {
+        let mut waiting = self.waiting.lock();
+        if waiting.wakers.is_empty() {
+            return;
+        }
+        let wakers = std::mem::take(&mut waiting.wakers);
+        drop(waiting);
+        for (_, waker) in wakers {
+            waker.wake();
+        }
     }
 }
 
@@ -50,7 +109,7 @@ impl<T> Sender<T> {
         }
         self.0.version.fetch_add(CHANGE, Ordering::Release);
         drop(value);
-        self.0.changed.notify_waiters();
+        self.0.notify();
         true
     }
 }
@@ -66,7 +125,7 @@ impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
         if self.0.senders.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.version.fetch_or(ENDED, Ordering::Release);
-            self.0.changed.notify_waiters();
+            self.0.notify();
         }
     }
 }
@@ -114,7 +173,7 @@ impl watch::Watch for Watch {
             version: AtomicU64::new(0),
             senders: AtomicUsize::new(1),
             receivers: AtomicUsize::new(0),
-            changed: Notify::new(),
+            waiting: Mutex::default(),
         });
         let receiver = Receiver::new(&channel);
         (Sender(channel), receiver)
@@ -150,21 +209,26 @@ impl<T: OptionalSend + OptionalSync> watch::WatchSender<Watch, T> for Sender<T> 
 
 impl<T: OptionalSend + OptionalSync> watch::WatchReceiver<Watch, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
-        cooperative(async {
-            loop {
-                // It ends with the first notification after this line, also with one before the first poll.
-                let notified = self.channel.changed.notified();
-                let version = self.channel.version.load(Ordering::Acquire);
-                if version & !ENDED != self.seen {
-                    self.seen = version & !ENDED;
-                    return Ok(());
-                }
-                if version & ENDED != 0 {
-                    return Err(RecvError(()));
-                }
-                notified.await;
+        let Self { channel, seen } = self;
+        let mut wait = Wait {
+            waiting: &channel.waiting,
+            number: None,
+        };
+        cooperative(poll_fn(|context| {
+            if channel.version.load(Ordering::Acquire) == *seen {
+                wait.register(context.waker());
             }
-        })
+            // A change that this does not see takes the lock after the registration, and finds the waker.
+            let version = channel.version.load(Ordering::Acquire);
+            if version & !ENDED != *seen {
+                *seen = version & !ENDED;
+                Poll::Ready(Ok(()))
+            } else if version & ENDED != 0 {
+                Poll::Ready(Err(RecvError(())))
+            } else {
+                Poll::Pending
+            }
+        }))
         .await
     }
 
@@ -230,6 +294,21 @@ mod tests {
         assert!(receiver.changed().now_or_never().expect("a change").is_ok());
         assert!(receiver.changed().now_or_never().expect("the end").is_err());
         assert_eq!(*receiver.borrow_watched(), 2);
+    }
+
+    #[test]
+    fn a_wait_has_one_waker_and_none_after_its_end() {
+        let (sender, mut receiver) = Watch::channel(1);
+        let wakers = || sender.0.waiting.lock().wakers.len();
+        let mut changed = Box::pin(receiver.changed());
+        let other = Waker::from(Arc::new(crate::tasks::Signal::default()));
+        for waker in [Waker::noop(), &other, &other] {
+            let context = &mut std::task::Context::from_waker(waker);
+            assert!(changed.poll_unpin(context).is_pending());
+            assert_eq!(wakers(), 1);
+        }
+        drop(changed);
+        assert_eq!(wakers(), 0);
     }
 
     #[test]

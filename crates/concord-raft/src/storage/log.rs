@@ -45,6 +45,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 pub(crate) use inspect::{Survey, survey};
 pub(crate) use inventory::{Inventory, owner};
@@ -52,6 +53,7 @@ pub(crate) use reader::LogPieces;
 pub use reader::LogReader;
 pub use store::LogStore;
 
+use crate::deadline_timer::DeadlineTimer;
 pub use crate::host::Host;
 use crate::limits;
 use crate::ports::{Disk, DiskLock};
@@ -357,10 +359,11 @@ async fn write_requests(
     mut queue: mpsc::Receiver<Request>,
 ) {
     let mut requests = Vec::with_capacity(limits::LOG_QUEUE_REQUESTS);
+    let mut rest = DeadlineTimer::default();
     loop {
         let next = queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS);
         let soon = match host {
-            Host::Thread => tokio::time::timeout(REST_AFTER, next).await.ok(),
+            Host::Thread => before_rest(next, &mut rest).await,
             // The runtime of the caller may have no timers.
             Host::Task => next.now_or_never(),
         };
@@ -401,9 +404,26 @@ async fn write_requests(
         if !writer.drain(&mut requests, gather) {
             return;
         }
-        if host == Host::Thread {
-            // The answers may have run tasks of consensus. Those that have yielded must not wait for the next sync.
-            tokio::task::yield_now().await;
-        }
     }
+}
+
+/// Waits for the next requests, for at most [`REST_AFTER`].
+///
+/// The last answers may have run tasks of consensus. Those that have yielded must not wait for the next sync, so the
+/// runtime of this thread always gets to wake them first.
+async fn before_rest(next: impl Future<Output = usize>, timer: &mut DeadlineTimer) -> Option<usize> {
+    let mut has_waited = false;
+    let rest = async {
+        has_waited = true;
+        timer.at(Some(Instant::now() + REST_AFTER)).await;
+    };
+    let received = tokio::select! {
+        biased; // a request makes the rest unnecessary
+        received = next => Some(received),
+        () = rest => None,
+    };
+    if !has_waited {
+        tokio::task::yield_now().await;
+    }
+    received
 }

@@ -55,6 +55,22 @@ async fn a_task_that_has_left_does_not_delay_the_group() {
 }
 
 #[tokio::test]
+async fn a_task_rejoins_the_group_that_it_has_left() {
+    let group = TaskGroup::new(1);
+    let moving = group.spawn(async {
+        let mut is_inside = Vec::new();
+        for _ in 0..2 {
+            rejoin().await;
+            is_inside.push(TaskGroup::current().is_some());
+            leave().await;
+            is_inside.push(TaskGroup::current().is_some());
+        }
+        is_inside
+    });
+    assert_eq!(moving.await, Ok(vec![true, false, true, false]));
+}
+
+#[tokio::test]
 async fn a_busy_group_gives_other_tasks_their_turn() {
     let group = TaskGroup::new(1);
     group.spawn(poll_fn(|context| {

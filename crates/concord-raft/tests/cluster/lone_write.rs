@@ -219,6 +219,47 @@ async fn a_thread_that_runs_tasks_does_not_write_the_log() {
     cluster.stop(0).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_thread_of_the_log_applies_only_small_lone_writes_of_a_task() {
+    let (mut cluster, applied) = start(1).await;
+    let syncing = Arc::new(Mutex::new(None));
+    let seen = Arc::clone(&syncing);
+    cluster.nodes[0].disk.observe(move |_| {
+        if thread::current().name() == Some("concord-log") {
+            *seen.lock() = Some(thread::current().id());
+        }
+    });
+    let node = cluster.node(0).clone();
+    let writes = tokio::spawn(async move {
+        let deadline = Instant::now() + 4 * PATIENCE;
+        let write = async |bytes| {
+            node.propose(put("key", &"x".repeat(bytes)), deadline)
+                .await
+                .unwrap()
+        };
+        let by_log = || {
+            let (log, entries) = (*syncing.lock(), applied.0.lock());
+            entries.iter().filter(|(thread, _)| Some(*thread) == log).count()
+        };
+        for _ in 0..2 {
+            let wanted = by_log() + 20;
+            while by_log() < wanted {
+                assert!(Instant::now() < deadline, "the log's thread applies nothing");
+                write(100).await;
+            }
+            // The observer learns of an entry after its caller, but before the next caller.
+            write(40 << 10).await;
+            let before = by_log();
+            for _ in 0..8 {
+                write(40 << 10).await;
+            }
+            assert_eq!(by_log(), before);
+        }
+    });
+    writes.await.unwrap();
+    cluster.stop(0).await;
+}
+
 #[test]
 fn a_thread_that_waits_for_the_runtime_of_another_thread_leads_its_writes() {
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();

@@ -97,7 +97,7 @@ impl<M: Machine> RaftLogStorage<TypeConfig<M>> for GatedLog {
             if let Some((taken, watching)) = watched {
                 watching.synced(taken);
             }
-            tasks.continue_after(|| without_library_events(|| callback.io_completed(result)));
+            without_library_events(|| tasks.continue_after(|| callback.io_completed(result)));
         };
         Ok(self.log.append_entries(entries, Box::new(done)).await?)
     }

@@ -11,6 +11,7 @@
 //! read, the node stops: the other nodes could read it, or will stop as well.
 
 mod builder;
+pub(crate) mod lone_entries;
 pub(crate) mod recover;
 
 use std::io;
@@ -31,6 +32,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::builder::{Builders, Cut, SnapshotBuilder};
+use self::lone_entries::LoneEntries;
 use crate::blocking::Blocking;
 use crate::consensus::adapter::apply_reader;
 use crate::consensus::adapter::backlog::Backlog;
@@ -49,6 +51,7 @@ use crate::storage::old_views::{OldChunks, OldViews, Yields};
 use crate::storage::removed_ids::{Record, RemovedIds};
 use crate::storage::snapshot_store::{SnapshotFile, SnapshotStore};
 use crate::storage_error::StorageError;
+use crate::tasks;
 use crate::types::{
     CommittedLeaderId, Entry, LogId, Membership, Payload, Replies, SnapshotMeta, StoredMembership, TypeConfig,
 };
@@ -215,6 +218,7 @@ pub(crate) struct StateMachine<M: Machine> {
     sole_voter: Arc<SoleVoter>,
     backlog: Arc<Backlog>,
     builders: Builders<M::View>,
+    lone_entries: LoneEntries,
     old_views: Arc<OldViews<M::View>>,
     files: Files,
 }
@@ -251,6 +255,13 @@ impl Decoded {
                 files.damaged(format!("committed entry {index} cannot be read: {error}"))
             })?),
         })
+    }
+
+    fn requests(&self) -> usize {
+        match self {
+            Self::Blank | Self::Membership(_) => 0,
+            Self::Batch(batch) => batch.groups.iter().map(|group| group.requests.len()).sum(),
+        }
     }
 }
 
@@ -306,6 +317,7 @@ impl<M: Machine> StateMachine<M> {
             sole_voter,
             backlog,
             builders: Builders::new(),
+            lone_entries: LoneEntries::default(),
             old_views: OldViews::new(),
             files,
         }
@@ -320,14 +332,16 @@ impl<M: Machine> StateMachine<M> {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig<M>>, io::Error>> + Unpin + OptionalSend,
     {
-        // An entry can take long, and heartbeats must not wait for it. A lone write is short, and has no followers to wait.
-        if !crate::tasks::is_led() {
-            crate::tasks::leave().await;
-        }
         let mut burst = Burst::new();
+        // An entry can take long, and heartbeats must not wait for it. A lone write is short, and has no followers to wait.
+        let mut may_stay = lone_entries::is_possible::<M>() && self.sole_voter.decides();
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
             let bytes = crate::consensus::message::raft::payload_bytes(&entry);
+            may_stay &= bytes <= limits::LONE_WRITE_BYTES_MAX;
+            if !may_stay {
+                tasks::leave().await;
+            }
             if self.files.store.is_large_for_memory(bytes) {
                 self.let_old_views_end(&mut burst).await;
             }
@@ -339,12 +353,18 @@ impl<M: Machine> StateMachine<M> {
             burst.bytes = burst.bytes.saturating_add(bytes);
             let log_id = entry.log_id;
             let decoded = self.read_entry(entry, responder.is_some(), &mut burst)?;
+            let is_long = matches!(&decoded, Decoded::Batch(batch) if M::may_take_long(batch));
+            let is_alone = self.lone_entries.count(burst.entries, decoded.requests());
+            may_stay &= is_alone && !is_long && matches!(decoded, Decoded::Batch(_));
+            if !may_stay {
+                tasks::leave().await;
+            }
             if let Decoded::Membership(next) = &decoded {
                 self.note_leavers(next).await?;
             }
             let is_marker = matches!(&decoded, Decoded::Batch(batch) if checksum::is_marker(batch));
             let replies = match decoded {
-                Decoded::Batch(batch) if M::may_take_long(&batch) => self.apply_aside(log_id, batch).await?,
+                Decoded::Batch(batch) if is_long => self.apply_aside(log_id, batch).await?,
                 Decoded::Blank | Decoded::Membership(_) | Decoded::Batch(_) => {
                     self.apply_decoded(log_id, decoded)?
                 }
@@ -368,7 +388,9 @@ impl<M: Machine> StateMachine<M> {
         if burst.entries > 0 {
             self.publish(&mut burst);
         }
-        crate::tasks::return_if_led().await;
+        if may_stay {
+            tasks::rejoin().await;
+        }
         Ok(())
     }
 

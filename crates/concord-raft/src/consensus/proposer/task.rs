@@ -10,6 +10,7 @@ use concord_core::batch::Batch;
 use concord_core::ids::{SessionId, Timestamp};
 use concord_core::machine::Machine;
 use futures::future::{BoxFuture, FutureExt as _};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -21,10 +22,10 @@ use super::reach::Reach;
 use super::session::{Budget, Pending, Session};
 use super::time::{LeaderTime, Mark, Moment};
 use crate::config::StartRules;
-use crate::consensus::deadline_timer::DeadlineTimer;
 use crate::consensus::interface::{AppendError, Consensus, LeaderRef, Leadership, Views};
 use crate::consensus::request_queue;
 use crate::consensus::sole_voter::SoleVoter;
+use crate::deadline_timer::DeadlineTimer;
 use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::{Clock, Duplex, Entropy, Lane, Ports, Transport, TransportError};
@@ -102,6 +103,8 @@ pub(super) struct Task<M: Machine, C> {
     forwarded: mpsc::Receiver<ForwardedGroup<M>>,
     stop: watch::Receiver<bool>,
     leadership: watch::Receiver<Leadership>,
+    /// The wait for `stop` and `leadership`. It is in a set, so that it is polled only when it was woken.
+    change: FuturesUnordered<BoxFuture<'static, Event<M>>>,
     leader: Leadership,
     /// Whether this node leads and knows the clock that it continues.
     has_inherited: bool,
@@ -169,6 +172,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             forwarded,
             stop,
             leadership,
+            change: FuturesUnordered::new(),
             leader: Leadership::default(),
             has_inherited: false,
             has_followed: false,
@@ -224,6 +228,9 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     }
 
     async fn next_event(&mut self) -> Event<M> {
+        if self.change.is_empty() {
+            self.change.push(self.next_change());
+        }
         let timer = self.next_timer();
         let enough = self.enough_requests();
         let forwarded_room = self.entries.room().min(TAKE_AT_ONCE);
@@ -245,11 +252,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         // come before those that start new work.
         tokio::select! {
             biased;
-            _ = self.stop.wait_for(|stop| *stop), if !is_stopping => Event::Stop,
-            changed = self.leadership.changed() => match changed {
-                Ok(()) => Event::LeaderChanged,
-                Err(_) => Event::Stop,
-            },
+            Some(change) = self.change.next() => change,
             silence = optional(inheriting, |inheriting| inheriting) => Event::Inherited(silence),
             finished = self.entries.finished() => Event::Finished(finished),
             message = optional(receiver, |receiver| receiver.recv()) => Event::Received(message),
@@ -260,8 +263,24 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 _ => Event::Forwarded,
             },
             is_open = self.requests.wait(enough), if !is_stopping => if is_open { Event::Requests } else { Event::Stop },
-            () = self.alarm.at(timer) => Event::Timer,
+            () = self.alarm.at_the_latest(timer) => Event::Timer,
         }
+    }
+
+    /// Returns a wait for the stop, or for a leader that the task has not seen.
+    fn next_change(&self) -> BoxFuture<'static, Event<M>> {
+        let (mut stop, mut leadership) = (self.stop.clone(), self.leadership.clone());
+        let is_stopping = self.ends_at.is_some();
+        Box::pin(async move {
+            tokio::select! {
+                biased; // a stop ends every route
+                _ = stop.wait_for(|stop| *stop), if !is_stopping => Event::Stop,
+                changed = leadership.changed() => match changed {
+                    Ok(()) => Event::LeaderChanged,
+                    Err(_) => Event::Stop,
+                },
+            }
+        })
     }
 
     /// Returns how many requests must wait before they alone wake the task. This is the number at which the task
@@ -663,6 +682,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     fn begin_stop(&mut self) {
         let now = Instant::now();
         self.ends_at = Some(now + STOP_PATIENCE);
+        // The wait may still include `stop`.
+        self.change.clear();
         self.close_queue();
         self.session.reject_unsent();
     }

@@ -14,9 +14,9 @@ use tokio::time::{Instant, timeout};
 
 use super::age::{Age, Confirmed, Moment};
 use super::{ReadError, message, millis};
-use crate::consensus::deadline_timer::DeadlineTimer;
 use crate::consensus::interface::{Consensus, LeaderRef, Leadership, Published, ReadIndexError, Views};
 use crate::consensus::request_queue;
+use crate::deadline_timer::DeadlineTimer;
 use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::{Lane, PeerAddress, Transport};

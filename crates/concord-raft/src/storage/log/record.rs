@@ -301,19 +301,14 @@ pub(super) struct FrameHeader {
 
 impl FrameHeader {
     pub(super) fn encode(&self, seed: Seed, offset: u64) -> [u8; FRAME_HEADER_BYTES] {
-        let mut covered = Vec::with_capacity(FRAME_HEADER_BYTES);
-        covered.extend_from_slice(&self.sequence.to_le_bytes());
-        covered.extend_from_slice(&self.durable.to_le_bytes());
-        covered.extend_from_slice(&self.payload_bytes.to_le_bytes());
-        covered.extend_from_slice(&self.records.to_le_bytes());
-        let checksum = seed.checksum(offset, &FRAME_MAGIC, &covered).to_le_bytes();
         let mut bytes = [0; FRAME_HEADER_BYTES];
-        for (to, from) in bytes
-            .iter_mut()
-            .zip(FRAME_MAGIC.iter().chain(&checksum).chain(&covered))
-        {
-            *to = *from;
-        }
+        bytes[..4].copy_from_slice(&FRAME_MAGIC);
+        bytes[8..16].copy_from_slice(&self.sequence.to_le_bytes());
+        bytes[16..24].copy_from_slice(&self.durable.to_le_bytes());
+        bytes[24..28].copy_from_slice(&self.payload_bytes.to_le_bytes());
+        bytes[28..].copy_from_slice(&self.records.to_le_bytes());
+        let checksum = seed.checksum(offset, &FRAME_MAGIC, &bytes[8..]);
+        bytes[4..8].copy_from_slice(&checksum.to_le_bytes());
         bytes
     }
 

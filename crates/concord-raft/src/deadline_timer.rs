@@ -22,6 +22,15 @@ impl DeadlineTimer {
         }
         sleep.await;
     }
+
+    /// Like [`Self::at`], but may end at the earlier deadline of a call before. So a task that alternates between a near
+    /// and a far deadline does not set the timer each time.
+    pub(crate) async fn at_the_latest(&mut self, deadline: Option<Instant>) {
+        let running = self.0.as_ref().filter(|sleep| !sleep.is_elapsed());
+        let earliest = |deadline| running.map_or(deadline, |sleep| sleep.deadline().min(deadline));
+        let deadline = deadline.map(earliest);
+        self.at(deadline).await;
+    }
 }
 
 #[cfg(test)]
@@ -43,5 +52,19 @@ mod tests {
             assert_eq!(Some(Instant::now()), after(seconds));
         }
         assert!(alarm.at(None).now_or_never().is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_near_deadline_is_kept_until_it_has_passed() {
+        let began = Instant::now();
+        let after = |seconds| Some(began + Duration::from_secs(seconds));
+        let mut alarm = DeadlineTimer::default();
+        for seconds in [9, 1, 9] {
+            assert!(alarm.at_the_latest(after(seconds)).now_or_never().is_none());
+        }
+        for seconds in [1, 9] {
+            alarm.at_the_latest(after(9)).await;
+            assert_eq!(Some(Instant::now()), after(seconds));
+        }
     }
 }

@@ -1,0 +1,31 @@
+//! Detects that writes come one at a time. Their entries are then applied in the task group (ADR 134).
+//!
+//! The thread that has synced such an entry also applies it and answers its caller. Concurrent writes are applied
+//! outside the group, where they overlap with the next sync. Safety does not depend on this choice.
+
+use std::any::TypeId;
+
+use concord_core::Store;
+use concord_core::machine::Machine;
+
+use crate::limits;
+
+/// Returns whether entries of this machine may be applied in the group. Another machine may block in `apply`, and would
+/// then delay consensus.
+pub(crate) fn is_possible<M: Machine>() -> bool {
+    TypeId::of::<M>() == TypeId::of::<Store>()
+}
+
+/// How many entries in a row were alone.
+#[derive(Debug, Default)]
+pub(super) struct LoneEntries(u32);
+
+impl LoneEntries {
+    /// Counts an entry with so many requests. `entries` is the size of its burst so far, including it. Returns whether it
+    /// and the last ones were alone.
+    pub(super) fn count(&mut self, entries: usize, requests: usize) -> bool {
+        let is_alone = entries == 1 && requests <= 1;
+        self.0 = if is_alone { self.0.saturating_add(1) } else { 0 };
+        self.0 >= limits::ALONE_IN_A_ROW
+    }
+}
