@@ -140,7 +140,7 @@ impl Hub {
         }
         if !registry.is_routing {
             // Earlier changes need no routing, because new watchers read history themselves.
-            let latest = self.shared.views.load().view.revision();
+            let latest = self.shared.latest();
             self.shared.routed.store(latest.get(), Ordering::Release);
             registry.is_routing = true;
             self.runtime.spawn(route(Arc::clone(&self.shared)));
@@ -181,9 +181,10 @@ impl Hub {
 
     /// Returns the open watches, oldest first.
     pub(crate) fn list(&self) -> Vec<WatcherStatus> {
-        let routed = self.shared.routed();
+        let (routed, latest) = (self.shared.routed(), self.shared.latest());
         let registry = self.shared.registry.lock();
-        registry.slots.values().map(|slot| slot.status(routed)).collect()
+        let slots = registry.slots.values();
+        slots.map(|slot| slot.status(routed, latest)).collect()
     }
 
     /// Returns the number of open watches.
@@ -235,6 +236,11 @@ impl Drop for Registration {
 impl Shared {
     pub(super) fn routed(&self) -> Revision {
         Revision::new(self.routed.load(Ordering::Acquire))
+    }
+
+    /// Returns the revision of the store.
+    pub(super) fn latest(&self) -> Revision {
+        self.views.load().view.revision()
     }
 
     /// Waits until all changes up to a revision are marked. Waits forever if the node stops before that.

@@ -133,7 +133,8 @@ impl Slot {
         self.delivered.store(complete, Relaxed);
     }
 
-    pub(super) fn status(&self, routed: Revision) -> WatcherStatus {
+    /// `latest` is the revision of the store. It can be after `routed`, because a write does not wait for the routing task.
+    pub(super) fn status(&self, routed: Revision, latest: Revision) -> WatcherStatus {
         let (first, delivered) = (
             self.mark.lock().first,
             Revision::new(self.delivered.load(Relaxed)),
@@ -146,7 +147,7 @@ impl Slot {
         status.bytes = self.bytes.load(Relaxed);
         if first != NONE && first <= routed {
             status.revision = delivered;
-            status.lag = routed.get().saturating_sub(delivered.get());
+            status.lag = latest.get().saturating_sub(delivered.get());
         } else {
             // Without pending changes, the watcher has everything up to `routed`.
             status.revision = delivered.max(routed);

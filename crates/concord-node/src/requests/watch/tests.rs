@@ -68,6 +68,19 @@ fn no_mark_is_lost_between_routing_and_reading() {
         slot.take(Revision::new(LAST), Waker::noop()),
         Due::Nothing
     ));
-    let status = slot.status(Revision::new(LAST));
+    let status = slot.status(Revision::new(LAST), Revision::new(LAST));
     assert_eq!((status.lag, status.revision), (0, Revision::new(LAST)));
+}
+
+#[test]
+fn the_lag_includes_revisions_that_are_not_routed_yet() {
+    let filter = Filter::new(Selector::all());
+    let shared_filter = SharedFilters::default().join(&filter);
+    let slot = Slot::new(1, filter, shared_filter);
+    let (routed, latest) = (Revision::new(5), Revision::new(8));
+    let idle = slot.status(routed, latest);
+    assert_eq!((idle.lag, idle.revision), (0, routed));
+    slot.mark(Revision::new(1), routed);
+    let behind = slot.status(routed, latest);
+    assert_eq!((behind.lag, behind.revision), (8, Revision::new(0)));
 }

@@ -125,7 +125,8 @@ impl Watcher {
 
     /// Returns the status of this watcher, for operators.
     pub fn status(&self) -> WatcherStatus {
-        self.registration.slot.status(self.registration.shared.routed())
+        let Registration { shared, slot } = &self.registration;
+        slot.status(shared.routed(), shared.latest())
     }
 
     /// Returns the number of events in memory.
