@@ -167,6 +167,7 @@ fn jobs() -> OpenApiRouter<Shared> {
         .routes(routes!(queues::workers::complete_job))
         .routes(routes!(queues::workers::fail_job))
         .routes(routes!(queues::workers::give_up_job))
+        .routes(routes!(queues::workers::snooze))
         .routes(routes!(queues::workers::snooze_job))
         .routes(routes!(queues::dead_jobs))
         .routes(routes!(queues::retry_job))

@@ -1,16 +1,23 @@
-//! Compiles the Rust examples of the README and the manual: each code block is a doctest.
+//! Compiles the Rust examples of the README and the manual: each code block is a doctest. Those of the task pages are
+//! whole programs, so they also run.
 //!
 //! An example that takes `&Concord` holds for an embedded node and for remote servers, because both have this type.
 #![doc = include_str!("../../../README.md")]
 #![doc = include_str!("../../../docs/guide/background.md")]
+#![doc = include_str!("../../../docs/guide/celery.md")]
 #![doc = include_str!("../../../docs/guide/changing-types.md")]
 #![doc = include_str!("../../../docs/guide/clients.md")]
 #![doc = include_str!("../../../docs/guide/embedding.md")]
 #![doc = include_str!("../../../docs/guide/jobs.md")]
+#![doc = include_str!("../../../docs/guide/keys.md")]
 #![doc = include_str!("../../../docs/guide/processes.md")]
+#![doc = include_str!("../../../docs/guide/rate-limits.md")]
 #![doc = include_str!("../../../docs/guide/recipes.md")]
-#![doc = include_str!("../../../docs/guide/rust.md")]
+#![doc = include_str!("../../../docs/guide/retries.md")]
+#![doc = include_str!("../../../docs/guide/schedules.md")]
+#![doc = include_str!("../../../docs/guide/start-rust.md")]
 #![doc = include_str!("../../../docs/guide/tables.md")]
+#![doc = include_str!("../../../docs/guide/testing.md")]
 #![doc = include_str!("../../../docs/operations/voters.md")]
 
 #[cfg(test)]

@@ -32,6 +32,8 @@ mod recipes;
 mod reference;
 mod restores;
 mod saved_files;
+#[cfg(target_os = "linux")]
+mod starts;
 mod tenants;
 mod tls;
 mod top;

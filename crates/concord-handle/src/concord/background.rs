@@ -8,9 +8,9 @@
 //!
 //! Not here: the attempts within one request (`concord-remote`).
 
+mod lease_keeper;
 mod release;
 mod shared_watch;
-mod standby;
 
 use std::cell::Cell;
 use std::fmt;
@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+pub(crate) use self::lease_keeper::{LeaseKeeper, LeaseTrust};
 pub(crate) use self::release::TrackedLease;
-pub(crate) use self::standby::{LeaseTrust, Standby};
 use super::{Chains, Concord, Reservations, Turns, by_backend, carried};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{OUTAGE_CAUSE_AGE_MAX, OUTAGE_WARNING_INTERVAL, RECIPE_RETRY_PAUSE};

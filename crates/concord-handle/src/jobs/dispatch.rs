@@ -20,7 +20,7 @@ use super::monitor::Monitor;
 use super::stored::{Entry, worker_key};
 use super::suspects::Group;
 use super::worker::{Shared, outlast};
-use crate::concord::background::{Standby, TrackedLease, is_history_lost};
+use crate::concord::background::{LeaseKeeper, TrackedLease, is_history_lost};
 use crate::concord::{HeldLease, carried};
 use crate::error::{Error, ErrorKind};
 use crate::limits::RECIPE_RETRY_PAUSE;
@@ -63,7 +63,7 @@ struct Session {
     shared: Arc<Shared>,
     lease: HeldLease,
     _tracked: TrackedLease,
-    standby: Standby,
+    lease_keeper: LeaseKeeper,
     /// The last write of its key, which each claim compares.
     written: Option<Revision>,
     /// Whether a claim with an unknown outcome may still be applied.
@@ -107,7 +107,7 @@ impl Session {
     fn new(shared: Arc<Shared>, lease: HeldLease) -> Result<Self, Error> {
         Ok(Self {
             _tracked: shared.db.track_lease(lease.id())?,
-            standby: Standby::start(&shared.db, &lease, shared.options.ttl),
+            lease_keeper: LeaseKeeper::start(&shared.db, &lease, shared.options.ttl),
             monitor: Monitor::new(&shared.keys, Some(lease.id())),
             shared,
             lease,
@@ -161,7 +161,7 @@ impl Session {
     /// Returns when there is more to do if nothing changes. `None`: at once.
     async fn work(&mut self) -> Result<Option<Instant>, Error> {
         let db = &self.shared.db.clone();
-        self.extend_standby();
+        self.extend_keeper();
         self.register().await?;
         if self.monitor.needs_sweep(db) {
             self.sweep().await?;
@@ -193,9 +193,10 @@ impl Session {
     }
 
     /// If a job blocks the runtime from now on, the lease lasts until its time limit.
-    fn extend_standby(&self) {
+    fn extend_keeper(&self) {
         let limit = self.shared.options.time_limit.max(self.attempts.longest_limit);
-        self.standby.renew_until(Instant::now() + limit.min(BLOCKED_MAX));
+        self.lease_keeper
+            .renew_until(Instant::now() + limit.min(BLOCKED_MAX));
     }
 
     /// Writes the key of the worker and opens its watches, if that is necessary.
@@ -329,7 +330,7 @@ impl Session {
         self.monitor.seen = self.monitor.seen.max(claimed.revision);
         self.is_unsure = claimed.entries.is_none();
         for entry in claimed.entries.into_iter().flatten() {
-            self.start(Arc::new(Claim::new(&shared, entry, self.standby.trust())?));
+            self.start(Arc::new(Claim::new(&shared, entry, self.lease_keeper.trust())?));
         }
         Ok(())
     }
@@ -340,7 +341,7 @@ impl Session {
         }
         if claim.limit > self.attempts.longest_limit {
             self.attempts.longest_limit = claim.limit;
-            self.extend_standby();
+            self.extend_keeper();
         }
         self.attempts.claims.insert(claim.id(), Arc::clone(&claim));
         let shared = Arc::clone(&self.shared);

@@ -52,7 +52,7 @@ impl Schedule {
     }
 
     /// Ticks by an expression of crontab such as `30 2 * * *`, in a time zone such as `Europe/Berlin` or `UTC`. A sixth
-    /// field in front gives the seconds. `docs/guide/jobs.md` has the grammar.
+    /// field in front gives the seconds. `docs/reference/cron.md` has the grammar.
     ///
     /// If the clocks change, a fixed time of day ticks once: after a skipped hour, or in the first of two equal hours. An
     /// expression with `*` or a step in its time fields follows the local clock.

@@ -5,7 +5,7 @@ use crate::respond::answer::REVISION;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, CONNECTION};
@@ -17,6 +17,7 @@ use futures::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tower::{Layer as _, ServiceExt as _};
 
 use crate::prometheus::HttpStats;

@@ -93,7 +93,7 @@ struct Progress {
     reported: BTreeSet<String>,
     /// The history of this cluster.
     history: Option<u64>,
-    /// The number of all histories, on the node that does the upkeep.
+    /// The number of all histories, on the node that does the upkeep, and on one that only reads.
     histories: usize,
     /// The revision up to which the history was compared with the log.
     confirmed: Option<Revision>,

@@ -1,7 +1,7 @@
 //! What a data directory declares and records, and what each process may do with it (I30, I34, ADR 113, ADR 127).
 //!
 //! ```text
-//!   a node starts ──▶ Custody ──▶ program.json, declared.json, running.json
+//!   a node starts ─▶ Ownership ─▶ program.json, declared.json, running.json
 //!                                          │
 //!   an Opener ──▶ Survey ──────────────────┴─┬─ own:  the node, with what the directory declares
 //!                                            ├─ read: the node on a disk that keeps its writes in memory
@@ -14,15 +14,15 @@
 mod access;
 mod applied;
 mod copy;
-mod custody;
 mod declared;
 mod fence;
 mod locks;
+mod manifest;
 mod needs;
 mod overlay;
+mod ownership;
 mod presence;
 mod reader;
-mod record;
 pub mod server;
 mod survey;
 mod unused;
@@ -30,12 +30,12 @@ mod unused;
 pub use self::access::{LastOwner, Refusal};
 pub use self::applied::lacking_safeguards;
 pub use self::copy::accept_move;
-pub use self::custody::open;
 pub use self::declared::{GuestDeclaration, record_settings_file, settings_id};
 pub use self::locks::{GuestLock, HeldFile, is_locked};
+pub use self::manifest::{ProgramState, forget_cluster, program_state};
+pub use self::ownership::open;
 pub use self::presence::check_other_views;
 pub use self::reader::{Fingerprint, Time};
-pub use self::record::{ProgramState, forget_cluster, program_state};
 pub use self::survey::Survey;
 pub use crate::configuration::config::declaration::SettingsFile;
 pub use crate::configuration::settings::opener::Opener;

@@ -110,6 +110,7 @@ const PROMISED: &[&str] = &[
     "post /api/v1/queues/{name}/workers/{id}/complete",
     "post /api/v1/queues/{name}/workers/{id}/fail",
     "post /api/v1/queues/{name}/workers/{id}/give_up",
+    "post /api/v1/queues/{name}/workers/{id}/snooze",
     "post /api/v1/queues/{name}/workers/{id}/wait",
     "get /api/v1/queues/{name}/dead",
     "post /api/v1/queues/{name}/dead/{id}/retry",

@@ -182,8 +182,33 @@ async fn d_sec_10_client_certificates_are_required_where_they_are_asked_for() {
 async fn silent_and_slow_handshakes_do_not_delay_others() {
     let authority = Authority::new();
     let mut http = HttpConfig::new("127.0.0.1:0").tls(server(&authority));
-    http.header_timeout = Duration::from_secs(3);
+    http.header_timeout = 4 * PATIENCE;
     let node = Node::start_as(http).await;
+    let silent = unfinished_handshakes(&node).await;
+    assert!(node.get(&client(&authority, None), "/health").await.is_ok());
+    for stream in &silent {
+        let error = stream.try_read(&mut [0]).expect_err("the connection has ended");
+        assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock);
+    }
+    let stopped = tokio::time::timeout(PATIENCE, node.concord.shutdown()).await;
+    stopped.expect("the stop waits for a handshake").unwrap();
+}
+
+#[tokio::test]
+async fn silent_and_slow_handshakes_end_after_the_header_timeout() {
+    let authority = Authority::new();
+    let mut http = HttpConfig::new("127.0.0.1:0").tls(server(&authority));
+    http.header_timeout = Duration::from_secs(1);
+    let node = Node::start_as(http).await;
+    for stream in &mut unfinished_handshakes(&node).await {
+        let mut rest = Vec::new();
+        let ended = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await;
+        assert!(ended.is_ok(), "the connection was left open");
+    }
+    node.concord.shutdown().await.unwrap();
+}
+
+async fn unfinished_handshakes(node: &Node) -> Vec<TcpStream> {
     let address = node.concord.http_address().unwrap();
     let mut silent = Vec::new();
     for start in [&[][..], &[0x16], &[0x16, 3, 1, 0x40, 0, 1, 0xff, 0xff, 0xff]] {
@@ -191,15 +216,7 @@ async fn silent_and_slow_handshakes_do_not_delay_others() {
         stream.write_all(start).await.unwrap();
         silent.push(stream);
     }
-    assert!(node.get(&client(&authority, None), "/health").await.is_ok());
-    for stream in &mut silent {
-        let mut rest = Vec::new();
-        let ended = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await;
-        assert!(ended.is_ok(), "the connection was left open");
-    }
-    let _waits = TcpStream::connect(address).await.unwrap();
-    let stopped = tokio::time::timeout(PATIENCE, node.concord.shutdown()).await;
-    stopped.expect("the stop waits for a handshake").unwrap();
+    silent
 }
 
 #[tokio::test]

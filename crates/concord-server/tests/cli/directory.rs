@@ -1,6 +1,7 @@
 //! `--dir` and `concord console`, against a program that serves no HTTP.
 
 mod control;
+mod copies;
 mod manual;
 mod openers;
 mod rules;

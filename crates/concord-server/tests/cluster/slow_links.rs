@@ -139,7 +139,11 @@ async fn a_follower_catches_up_although_the_leader_takes_newer_snapshots() {
         () = writes => {}
     }
     let sent = format!("sent node {} a snapshot", cluster.nodes[follower].id);
-    assert_eq!(count_lines(&cluster, &sent), 1);
+    // The follower can be ready before the leader has its answer.
+    let transfers = eventually("the leader logs the transfer", async || {
+        Some(count_lines(&cluster, &sent)).filter(|lines| *lines > 0)
+    });
+    assert_eq!(transfers.await, 1);
 }
 
 #[tokio::test]

@@ -62,20 +62,38 @@ async fn the_index_in_a_bucket_is_read_and_memory_does_not_wait_for_it() {
     db.shutdown().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stop_waits_for_the_first_base_until_its_timeout() {
-    let (server, dir) = (Server::start().await, TempDir::new().unwrap());
-    server.fail(Fault::SlowWrite(".backup"));
-    let mut config = crate::s3::config(dir.path(), crate::s3::bucket(&server, URL, crate::s3::keys()));
+/// Starts a node with an archive, and waits until it has begun to write its first base.
+async fn writing_its_first_base(server: &Server, dir: &TempDir, listens: bool) -> Concord {
+    let mut config = crate::s3::config(dir.path(), crate::s3::bucket(server, URL, crate::s3::keys()));
     config.backup.continuous = true;
+    if listens {
+        config = config.http("127.0.0.1:0");
+    }
     let db = Concord::open(config).await.unwrap();
     db.put("k", "v").await.unwrap();
-    let began = std::time::Instant::now();
+    let is_base = |request: &String| request.starts_with("PUT") && request.contains(".backup");
+    let has_begun = async || server.state().asked.iter().any(is_base).then_some(());
+    eventually("the write of the base", has_begun).await;
+    db
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_without_a_listener_waits_for_a_slow_first_base() {
+    let (server, dir) = (Server::start().await, TempDir::new().unwrap());
+    server.fail(Fault::SlowWrite(".backup"));
+    let db = writing_its_first_base(&server, &dir, false).await;
     db.shutdown().await.unwrap();
-    let (waited, keys) = (began.elapsed(), server.keys());
-    let has_base = keys.iter().any(|key| key.ends_with(".backup"));
-    assert!(
-        has_base || waited >= Duration::from_secs(2),
-        "{waited:?} {keys:?}"
-    );
+    let keys = server.keys();
+    assert!(keys.iter().any(|key| key.ends_with(".backup")), "{keys:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_of_a_server_gives_up_the_first_base_after_its_timeout() {
+    let (server, dir) = (Server::start().await, TempDir::new().unwrap());
+    server.fail(Fault::StalledWrite(".backup"));
+    let db = writing_its_first_base(&server, &dir, true).await;
+    let began = std::time::Instant::now();
+    let stopped = tokio::time::timeout(crate::process::PATIENCE, db.shutdown()).await;
+    stopped.expect("the stop waits for the bucket").unwrap();
+    assert!(began.elapsed() >= Duration::from_secs(2), "{:?}", began.elapsed());
 }

@@ -61,6 +61,8 @@ pub(crate) enum Fault {
     Race,
     /// Takes three seconds for each write of a name that has this text. Answers 409 to another write of the name meanwhile.
     SlowWrite(&'static str),
+    /// Never answers a write of a name that has this text.
+    StalledWrite(&'static str),
 }
 
 #[derive(Debug, Default)]
@@ -176,10 +178,12 @@ async fn answer(
             state.fault_changed.subscribe(),
         )
     };
-    if is_cut_off || fault == Some(Fault::Silent) {
+    let key = head.uri.path().trim_start_matches("/backups/");
+    let is_stalled =
+        matches!(fault, Some(Fault::StalledWrite(text)) if head.method == Method::PUT && key.contains(text));
+    if is_cut_off || is_stalled || fault == Some(Fault::Silent) {
         std::future::pending::<()>().await;
     }
-    let key = head.uri.path().trim_start_matches("/backups/");
     if fault == Some(Fault::Race)
         && head.method == Method::PUT
         && !state.lock().unwrap().objects.contains_key(key)

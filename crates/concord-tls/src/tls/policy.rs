@@ -33,6 +33,8 @@ const PEER_ALPN: &[u8] = b"concord-peer/1";
 
 /// Returns the crypto provider. Concord neither installs nor uses the default provider of the process: a library must
 /// not set it, and a second installation would panic.
+// tidy-allow(lint): only newer versions of rustls deprecate the function.
+#[allow(deprecated, reason = "the warning would show in the builds of users")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

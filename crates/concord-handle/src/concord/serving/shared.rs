@@ -13,10 +13,10 @@
 mod command;
 mod connection;
 mod directory;
+mod discovery;
 mod follow;
 mod intent;
 mod owner;
-mod search;
 mod second;
 #[cfg(test)]
 mod tests;
@@ -36,8 +36,8 @@ use tokio::sync::{SetOnce, watch};
 
 pub use self::command::{Opened, check_server, forget_cluster, note_restore, stands_in, survey};
 use self::directory::Directory;
+use self::discovery::{Discovery, Found};
 pub use self::intent::Intent;
-use self::search::{Found, Search};
 pub use self::upload::GuestUpload;
 pub(in crate::concord) use self::upload::path_of_upload;
 use crate::concord::{Backend, Concord};
@@ -185,12 +185,12 @@ fn open_as(config: Config, opener: Opener) -> BoxFuture<'static, Result<Opened, 
                 Directory::create(&config.data_dir)?
             }
         };
-        let search = Search::new(directory.clone(), config, opener);
-        let found = search.first().await?;
+        let discovery = Discovery::new(directory.clone(), config, opener);
+        let found = discovery.first().await?;
         let (program, mut notes) = (directory.program_state(&found), Vec::new());
         match &found {
             Found::Reader(_, _, survey) => notes = survey.reader_notes(),
-            Found::Owner(_) => search.report_lacking().await,
+            Found::Owner(_) => discovery.report_lacking().await,
             Found::Node(_) => {}
         }
         let describes_node = matches!(opener, Opener::Inspect | Opener::Health);
@@ -198,7 +198,7 @@ fn open_as(config: Config, opener: Opener) -> BoxFuture<'static, Result<Opened, 
         let is_reader = matches!(found, Found::Reader(..));
         let db = match found {
             Found::Node(node) if !opener.is_command() => node.into(),
-            found @ (Found::Node(_) | Found::Owner(_) | Found::Reader(..)) => search.follow(found),
+            found @ (Found::Node(_) | Found::Owner(_) | Found::Reader(..)) => discovery.follow(found),
         };
         Ok(Opened {
             db,

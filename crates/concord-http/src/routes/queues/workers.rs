@@ -365,10 +365,10 @@ pub(crate) struct SnoozeBody {
 
 /// Makes a job due again after a pause. The attempt does not count.
 #[utoipa::path(
-    post, path = "/api/v1/queues/{name}/workers/{id}/wait", tag = "queues", params(WorkerParams),
+    post, path = "/api/v1/queues/{name}/workers/{id}/snooze", tag = "queues", params(WorkerParams),
     request_body = SnoozeBody,
     responses((status = 200, description = "The job is waiting", body = Success<JobIdBody>), WriteRefusals))]
-pub(crate) async fn snooze_job(
+pub(crate) async fn snooze(
     _: NoQuery,
     _: Bare,
     PathWorker(worker): PathWorker,
@@ -377,4 +377,18 @@ pub(crate) async fn snooze_job(
     let claim = body.claim.parse()?;
     worker.snooze(&claim, pause("after", &body.after)?).await?;
     ended(&claim)
+}
+
+/// The same as `/snooze`.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{name}/workers/{id}/wait", tag = "queues", params(WorkerParams),
+    request_body = SnoozeBody,
+    responses((status = 200, description = "The job is waiting", body = Success<JobIdBody>), WriteRefusals))]
+pub(crate) async fn snooze_job(
+    query: NoQuery,
+    bare: Bare,
+    worker: PathWorker,
+    body: Json<SnoozeBody>,
+) -> ApiResult {
+    snooze(query, bare, worker, body).await
 }

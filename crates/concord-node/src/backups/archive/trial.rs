@@ -51,6 +51,7 @@ impl Past {
         let past = self.clone();
         let read = move |archive: &Archive| {
             let catalog = past.own_catalog(archive)?;
+            past.update(|progress| progress.histories = catalog.tips().count());
             let (series, base) = catalog.start_for(Point::End)?;
             archive.read_back(&catalog, series, &base)?;
             Ok(series.end.revision)

@@ -4,7 +4,7 @@ use concord_core::memory::MemoryPlan;
 use concord_core::version::MachineVersion;
 
 use super::Opener;
-use super::record::{NAME, Usage};
+use super::manifest::{NAME, Usage};
 use crate::lifecycle::open_error::OpenErrorKind;
 
 const MIB: u64 = 1 << 20;

@@ -6,16 +6,17 @@ use std::path::Path;
 
 use super::declared::{Declarations, OfFile};
 use super::locks::is_locked;
+use super::manifest::{Found, absolute, root_of};
 use super::needs::Needs;
-use super::record::{Found, absolute, root_of};
 use crate::configuration::config::Config;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
+use crate::os;
 
 /// Says that a location belongs to another directory, and what to do.
 pub(super) fn of_original(location: &str) -> String {
     format!(
-        "this directory is a copy, and {location} belongs to the original: give the copy its own. If the directory was \
-         moved, run `concord accept-move` on it"
+        "this directory is a copy, and {location} belongs to the original: give the copy its own or none, and then start \
+         its program or `concord serve` on it once. Only if the directory was moved, run `concord accept-move` on it"
     )
 }
 
@@ -26,6 +27,22 @@ pub(super) fn copy_of(needs: &Needs, data_dir: &Path) -> Option<String> {
         .next()
         .filter(|_| !needs.here(data_dir).is_original)?;
     Some(of_original(&location.to_string()))
+}
+
+/// Returns whether settings were recorded in another directory, which still has a store. Blocks.
+///
+/// The original may have moved since, and so have another inode. It then still owns one of these locations.
+pub(super) fn has_live_original(needs: &Needs, data_dir: &Path) -> bool {
+    let original = Path::new(&needs.data_dir.path);
+    if needs.here(data_dir).is_original || !original.join("identity").exists() {
+        return false;
+    }
+    // After a move, the former path can be a link to this directory. Its settings are then not yet those of an original.
+    let owns_location = |own: &Needs| own.here(original).is_original && own.shared_location(needs).is_some();
+    needs.here(original).is_original
+        || Declarations::of(original, &Found::read(&root_of(original)), None)
+            .named()
+            .any(|(_, own)| owns_location(own))
 }
 
 /// Returns why a process may not use its own settings here.
@@ -42,7 +59,7 @@ pub(super) fn conflict(own: &Config, found: &Found, declared: &Declarations) -> 
     }
     let original = found
         .needs()
-        .filter(|needs| needs.is_live_original_of(&data_dir))?;
+        .filter(|needs| has_live_original(needs, &data_dir))?;
     let location = Needs::without_node(own).shared_location(original)?;
     Some(of_original(&location))
 }
@@ -51,7 +68,7 @@ pub(super) fn conflict(own: &Config, found: &Found, declared: &Declarations) -> 
 ///
 /// # Errors
 ///
-/// If it has no store, if a process has it open, if the original still exists, or the error of the disk.
+/// If it has no store, if a process has it open, if its former path has another store, or the error of the disk.
 pub fn accept_move(data_dir: &Path) -> Result<Option<String>, OpenError> {
     let data_dir = absolute(data_dir);
     let root = root_of(&data_dir);
@@ -77,8 +94,11 @@ pub fn accept_move(data_dir: &Path) -> Result<Option<String>, OpenError> {
     let Some(former) = moved.first().map(|needs| needs.data_dir.path.clone()) else {
         return Ok(None);
     };
-    if moved.iter().any(|needs| needs.is_live_original_of(&data_dir)) {
-        let reason = format!("its original still exists at {former}: remove or rename that first");
+    // Any other store there may be the original, also one that has moved itself or that this user cannot read.
+    let has_store = Path::new(&former).join("identity").try_exists().unwrap_or(true);
+    if has_store && os::inode_of(Path::new(&former)) != os::inode_of(&data_dir) {
+        let reason =
+            format!("a store still exists at {former}, and may be its original: remove or rename that first");
         return Err(error(OpenErrorKind::Refused, reason));
     }
     if is_locked(&root.join("LOCK")) == Some(true) {

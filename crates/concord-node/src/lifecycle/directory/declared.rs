@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::SettingsFile;
 use super::locks::{HeldFile, is_locked};
+use super::manifest::{Found, absolute, read_small, replace_file, root_of};
 use super::needs::Needs;
-use super::record::{Found, absolute, read_small, replace_file, root_of};
 use crate::configuration::config::{Config, Secret};
 
 const RECORD: &str = "declared.json";

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::record::read_small;
+use super::manifest::read_small;
 use crate::os;
 
 /// Each guest or client that can have a lease holds a shared lock on this file. The system releases it when the process ends.

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::audit::AuditNeeds;
 pub(super) use self::backup::BackupNeeds;
 use super::copy::of_original;
-use super::record::{absolute, root_of};
+use super::manifest::{absolute, root_of};
 use crate::backups::location::DIRECTORY as BACKUPS;
 use crate::configuration::config::{AuthMode, Config};
 use crate::memory::files::FilesInMemory;

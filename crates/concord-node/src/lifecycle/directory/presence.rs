@@ -19,7 +19,7 @@ use concord_raft::ports::Entropy as _;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::record::{self, read_small, root_of};
+use super::manifest::{self, read_small, root_of};
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
 use crate::os;
 
@@ -104,7 +104,7 @@ pub async fn check_other_views(data_dir: &Path, to_own: bool) -> Result<(), Open
     }
     // The start reports a directory that cannot be changed.
     if to_own && found.is_some() {
-        record::note_crash(&root, &owner);
+        manifest::note_crash(&root, &owner);
         drop(fs::remove_file(root.join(NAME)));
     }
     drop(fs::remove_file(question));
@@ -173,7 +173,7 @@ impl Presence {
         };
         let path = root.join(NAME);
         if let Some(ended) = read(&root).filter(|found| found.view == owner.view) {
-            record::note_crash(&root, &ended);
+            manifest::note_crash(&root, &ended);
             // If the file stays, the next step reports that.
             drop(fs::remove_file(&path));
         }

@@ -16,9 +16,9 @@ use concord_raft::ports::{Clock as _, Disk};
 use tokio::time::Instant;
 
 use super::applied::Applied;
-use super::custody::{advance_clock, note_stop, usage_of};
+use super::manifest::root_of;
 use super::overlay::OverlayDisk;
-use super::record::root_of;
+use super::ownership::{advance_clock, note_stop, usage_of};
 use super::survey::Survey;
 use super::{Opener, presence};
 use crate::error::Error;

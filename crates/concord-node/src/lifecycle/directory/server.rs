@@ -10,7 +10,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::locks::HeldFile;
-use super::record::read_small;
+use super::manifest::read_small;
 use crate::os;
 
 /// The socket of the server.

@@ -14,8 +14,8 @@ use concord_raft::os::OsDisk;
 
 use super::access::{self, Facts, LastOwner, Refusal};
 use super::declared::{Declarations, has_file};
+use super::manifest::{self, Found, Usage};
 use super::needs::{AuditNeeds, memory_of};
-use super::record::{self, Found, Usage};
 use super::{Opener, copy, unused};
 use crate::configuration::config::Config;
 use crate::lifecycle::local::directory_facts::Gaps;
@@ -38,8 +38,8 @@ pub struct Survey {
 impl Survey {
     /// Looks at the directory of `config`. Reads only small files. Blocks.
     pub fn of(config: &Config, opener: Opener, last_owner: LastOwner) -> Self {
-        let data_dir = record::absolute(&config.data_dir);
-        let root = record::root_of(&data_dir);
+        let data_dir = manifest::absolute(&config.data_dir);
+        let root = manifest::root_of(&data_dir);
         let mut found = Found::read(&root);
         // Commands also write the audit log and the archive that `concord.toml` declares.
         if let Found::Intact(record) = &mut found

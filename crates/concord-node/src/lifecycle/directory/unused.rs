@@ -16,7 +16,7 @@ use concord_raft::{ReadConsistency, StorageError};
 use futures::future::FutureExt as _;
 use tokio::time::Instant;
 
-use super::record::{self, Found, root_of};
+use super::manifest::{self, Found, root_of};
 use super::{LastOwner, Opener, Survey, Time};
 use crate::configuration::config::Config;
 use crate::lifecycle::compose::start_rules::has_writes;
@@ -32,7 +32,7 @@ const FILES: [&str; 6] = [
     "removed",
     "beginning",
     "last-write",
-    record::NAME,
+    manifest::NAME,
 ];
 
 /// Returns the setting of a member, if the store was created outside every cluster by a process without a declaration.

@@ -37,6 +37,7 @@ fn body_of(route: &str) -> &'static str {
         "post /api/v1/queues/{name}/workers/{id}/complete" => r#"{"claim":"1:j"}"#,
         "post /api/v1/queues/{name}/workers/{id}/fail" => r#"{"claim":"1:j","error":"e"}"#,
         "post /api/v1/queues/{name}/workers/{id}/give_up" => r#"{"claim":"1:j","error":"f"}"#,
+        "post /api/v1/queues/{name}/workers/{id}/snooze" => r#"{"claim":"1:j","after":1}"#,
         "post /api/v1/queues/{name}/workers/{id}/wait" => r#"{"claim":"1:j","after":1}"#,
         "post /api/v1/subscriptions" => r#"{"name":"s"}"#,
         "post /api/v1/subscriptions/{name}/ack" => r#"{"revision":1}"#,

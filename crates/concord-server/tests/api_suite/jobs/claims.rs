@@ -78,6 +78,7 @@ async fn each_retry_gets_its_first_answer() {
     let (id, jobs) = (api.write_id().await, json!({"jobs": [{"value": "a"}]}));
     let added = api.send("POST queues/q/bulk", &jobs, Some(&id)).await;
     for (end, mut body) in [
+        ("snooze", json!({"after": 0})),
         ("wait", json!({"after": 0})),
         ("fail", json!({"error": "e"})),
         ("complete", writing(&Value::Null)),

@@ -17,7 +17,7 @@ use crate::process::{PATIENCE, concord, eventually, free_address};
 
 const MIB: usize = 1 << 20;
 
-fn declare(dir: &Path, settings: &str) {
+pub(super) fn declare(dir: &Path, settings: &str) {
     fs::create_dir_all(dir).unwrap();
     fs::write(dir.join("concord.toml"), settings).unwrap();
 }

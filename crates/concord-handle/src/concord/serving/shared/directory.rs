@@ -18,7 +18,7 @@ use concord_raft::os::OsDisk;
 use concord_raft::ports::{Disk as _, DiskLock};
 use serde::{Deserialize, Serialize};
 
-use super::search::Found;
+use super::discovery::Found;
 use crate::os;
 
 pub(super) const LOCK: &str = "OWNER";

@@ -12,7 +12,7 @@ use concord_remote::Calls;
 use tokio::sync::watch;
 
 use super::connection::Handover;
-use super::search::{Found, Search};
+use super::discovery::{Discovery, Found};
 use super::{End, Guest, GuestHandle, Progress, connection, owner, unless_stopped};
 use crate::concord::remote::Remote;
 use crate::concord::{Backend, Concord};
@@ -24,7 +24,7 @@ const PIPE_BYTES: usize = 64 << 10;
 /// How often a reader with a watch looks for a later owner.
 const READER_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Search {
+impl Discovery {
     /// Returns a handle whose calls go to each owner in turn.
     pub(super) fn follow(self, found: Found) -> Concord {
         if let (Opener::Program, Err(unable)) = (self.opener, self.survey(true).to_own()) {

@@ -103,14 +103,6 @@ impl Needs {
         }
     }
 
-    /// Returns whether these settings were recorded in another directory, which still has a store.
-    pub(in crate::lifecycle::directory) fn is_live_original_of(&self, data_dir: &Path) -> bool {
-        let original = Path::new(&self.data_dir.path);
-        !self.here(data_dir).is_original
-            && self.here(original).is_original
-            && original.join("identity").exists()
-    }
-
     /// Makes these the settings of a directory that has moved, perhaps with its other folders.
     pub(in crate::lifecycle::directory) fn move_to(&mut self, data_dir: &Path) {
         self.data_dir = Folder::at(data_dir);

@@ -15,9 +15,10 @@ use super::Survey;
 use crate::backups::location;
 use crate::configuration::config::{AuditConfig, AuthMode, BackupConfig, Config};
 use crate::lifecycle::directory::Opener;
+use crate::lifecycle::directory::copy::has_live_original;
 use crate::lifecycle::directory::declared::has_file;
+use crate::lifecycle::directory::manifest::Found;
 use crate::lifecycle::directory::needs::{ARCHIVE_FOLDER, AuditNeeds, Needs};
-use crate::lifecycle::directory::record::Found;
 
 /// How a refusal continues if only a folder shows what the program needs.
 const UNRECORDED: &str = "and its last program has recorded no settings: start the program with this release";
@@ -115,7 +116,7 @@ impl Survey {
         let (data_dir, of_file) = (&self.config.data_dir, self.declared.of_file());
         let is_in_force = |needs: &&Needs| {
             // Deleting the file ends the declaration of the server. A copy begins without the locations of its original.
-            let is_of_original = needs.is_live_original_of(data_dir) && needs.locations().next().is_some();
+            let is_of_original = has_live_original(needs, data_dir) && needs.locations().next().is_some();
             needs.declares() && (!needs.is_on_demand || has_file(data_dir)) && !is_of_original
         };
         self.declared.first().filter(is_in_force).or(of_file).cloned()

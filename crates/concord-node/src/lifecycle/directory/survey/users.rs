@@ -4,7 +4,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use crate::lifecycle::directory::needs::Needs;
-use crate::lifecycle::directory::{Opener, record};
+use crate::lifecycle::directory::{Opener, manifest};
 use crate::os;
 
 const ROOT: u32 = 0;
@@ -29,7 +29,7 @@ pub(super) fn other_user(
     let is_forced = needs.is_some_and(|needs| needs.user == Some(user) && needs.files_user != needs.user);
     // A platform may give each start of a program another user, with the same group.
     let may_change = opener == Opener::Program && !is_on_demand && user != ROOT;
-    let last_user = needs.map_or(Some(store_user), |_| os::user_of(&root.join(record::NAME)));
+    let last_user = needs.map_or(Some(store_user), |_| os::user_of(&root.join(manifest::NAME)));
     last_user.filter(|last| *last != user && !is_forced && !may_change)
 }
 

@@ -23,7 +23,7 @@ use self::keeper::Keeper;
 pub(super) use self::keeper::usage_of;
 use super::fence::{Fence, FencedDisk};
 use super::locks::GuestLock;
-use super::record::{self, Found};
+use super::manifest::{self, Found};
 use super::server::{self, ServerRecord};
 use super::{LastOwner, Opener, Survey, presence, unused};
 use crate::configuration::config::Config;
@@ -52,7 +52,7 @@ pub fn open(mut config: Config) -> BoxFuture<'static, Result<LocalNode, OpenErro
 async fn start(config: Config) -> Result<LocalNode, OpenError> {
     let runtime = Handle::try_current().map_err(|_| OpenError::NoRuntime)?;
     config.validate()?;
-    let was_killed = presence::read(&record::root_of(&config.data_dir)).is_some();
+    let was_killed = presence::read(&manifest::root_of(&config.data_dir)).is_some();
     let mut config = with_declarations(config)?;
     presence::check_other_views(&config.data_dir, true).await?;
     let removed = unused::remove_for(&config).boxed().await;
@@ -62,16 +62,16 @@ async fn start(config: Config) -> Result<LocalNode, OpenError> {
         Some(around) => Arc::new(around),
         None => Arc::new(System),
     };
-    let custody = Custody(Arc::new(Keeper::new(&config, listens(&config), runtime)));
+    let ownership = Ownership(Arc::new(Keeper::new(&config, listens(&config), runtime)));
     let around = Guarded {
         base,
-        keeper: Arc::downgrade(&custody.0),
-        fence: Arc::clone(&custody.0.fence),
+        keeper: Arc::downgrade(&ownership.0),
+        fence: Arc::clone(&ownership.0.fence),
     };
     let opened = open_with(config.clone(), Arc::new(around)).await;
     let node = opened.map_err(|error| name_owner(error, &config.data_dir))?;
-    let (keeper, started) = (Arc::clone(&custody.0), node.clone());
-    *node.running().after_stop.lock() = Some(Box::new(move |node| custody.end(node)));
+    let (keeper, started) = (Arc::clone(&ownership.0), node.clone());
+    *node.running().after_stop.lock() = Some(Box::new(move |node| ownership.end(node)));
     apply_time(node.service().node(), &config).await;
     // I37: a node with a listener runs for long. Any other may be that of a script.
     let may_be_brief = !listens(&config) && config.temporary.is_none();
@@ -128,7 +128,7 @@ async fn apply_time(node: &Node<Store>, config: &Config) {
 
 /// Tells a node how to treat the time since the last owner has ended.
 pub(super) fn note_stop(config: &mut Config) {
-    let found = Found::read(&record::root_of(&config.data_dir));
+    let found = Found::read(&manifest::root_of(&config.data_dir));
     config.standing.counts_downtime = !may_have_holders(config, &found);
     let ahead_ms = found.record().and_then(|record| record.clock_ahead_ms);
     config.standing.clock_ahead = Millis::new(ahead_ms.filter(|_| !config.is_member()).unwrap_or(0));
@@ -169,7 +169,7 @@ fn name_owner(error: OpenError, data_dir: &Path) -> OpenError {
         return error;
     }
     let server = ServerRecord::running(data_dir);
-    let (process, advice) = match presence::read(&record::root_of(data_dir)) {
+    let (process, advice) = match presence::read(&manifest::root_of(data_dir)) {
         Some(owner) if server.is_some_and(|server| server.process == owner.process) => (
             owner.process,
             "`concord serve`: stop its clients, and run `concord serve --stop` on the directory",
@@ -189,9 +189,9 @@ fn name_owner(error: OpenError, data_dir: &Path) -> OpenError {
 
 /// The duties of a running node towards its directory. Dropping it ends them.
 #[derive(Debug)]
-struct Custody(Arc<Keeper>);
+struct Ownership(Arc<Keeper>);
 
-impl Custody {
+impl Ownership {
     /// Records the end of a node that has stopped. Blocks.
     fn end(&self, node: &Node<Store>) {
         let reason = node.stopped().borrow().clone();
@@ -203,7 +203,7 @@ impl Custody {
     }
 }
 
-impl Drop for Custody {
+impl Drop for Ownership {
     fn drop(&mut self) {
         self.0.end(None, !std::thread::panicking());
     }

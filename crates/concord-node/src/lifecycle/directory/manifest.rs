@@ -1,4 +1,4 @@
-//! `program.json`: what the program of a directory needs, and what its last owner knew about the store.
+//! The manifest, `program.json`: what the program of a directory needs, and what its last owner knew about the store.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};
@@ -20,7 +20,7 @@ const BYTES_MAX: u64 = 64 << 10;
 
 /// The content of the file. It has no secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-pub(super) struct Record {
+pub(super) struct Manifest {
     /// `None`: only commands have owned the directory since a program of an earlier release.
     pub(super) program: Option<Needs>,
     /// Whether the last program has started, and has not stopped in order.
@@ -57,7 +57,7 @@ pub(super) enum Found {
     Absent,
     /// The file is damaged or of a later release. The text continues its name.
     Unusable(String),
-    Intact(Box<Record>),
+    Intact(Box<Manifest>),
 }
 
 impl Found {
@@ -79,7 +79,7 @@ impl Found {
             Ok(Head { format }) if format > FORMAT => {
                 return Self::Unusable(format!("has format {format} of a later release"));
             }
-            Ok(_) => serde_json::from_slice::<Stored<Record>>(bytes),
+            Ok(_) => serde_json::from_slice::<Stored<Manifest>>(bytes),
             Err(error) => Err(error),
         };
         match parsed {
@@ -88,7 +88,7 @@ impl Found {
         }
     }
 
-    pub(super) fn record(&self) -> Option<&Record> {
+    pub(super) fn record(&self) -> Option<&Manifest> {
         match self {
             Self::Intact(record) => Some(record),
             Self::Absent | Self::Unusable(_) => None,
@@ -100,7 +100,7 @@ impl Found {
     }
 }
 
-impl Record {
+impl Manifest {
     /// Replaces the file, atomically and durably.
     pub(super) fn write(&self, root: &Path) -> io::Result<()> {
         let stored = Stored {

@@ -21,7 +21,7 @@ use crate::limits::LEASE_MARGIN;
 static RUNTIME: Mutex<Option<Handle>> = Mutex::new(None);
 
 /// While this value exists, the thread looks after a lease.
-pub(crate) struct Standby {
+pub(crate) struct LeaseKeeper {
     task: Option<JoinHandle<()>>,
     until: Arc<Mutex<Instant>>,
     trust: Arc<LeaseTrust>,
@@ -43,7 +43,7 @@ impl LeaseTrust {
     }
 }
 
-impl Standby {
+impl LeaseKeeper {
     pub(crate) fn start(db: &Concord, lease: &HeldLease, ttl: Duration) -> Self {
         let until = Arc::new(Mutex::new(Instant::now()));
         let trust = Arc::new(LeaseTrust {
@@ -77,7 +77,7 @@ impl Standby {
     }
 }
 
-impl Drop for Standby {
+impl Drop for LeaseKeeper {
     fn drop(&mut self) {
         self.task.iter().for_each(JoinHandle::abort);
     }

@@ -19,9 +19,9 @@ use crate::lifecycle::compose::start_rules::has_writes;
 use crate::lifecycle::directory::applied::Applied;
 use crate::lifecycle::directory::declared::{Declarations, GuestDeclaration, record_settings_file};
 use crate::lifecycle::directory::fence::Fence;
+use crate::lifecycle::directory::manifest::{self, Found, Manifest, Usage};
 use crate::lifecycle::directory::needs::{Needs, memory_of};
 use crate::lifecycle::directory::presence::{Finding, LOOK_INTERVAL, Presence};
-use crate::lifecycle::directory::record::{self, Found, Record, Usage};
 use crate::lifecycle::directory::{Opener, server};
 use crate::lifecycle::local::{LocalNode, WeakNode};
 
@@ -51,9 +51,9 @@ pub(super) struct Keeper {
 #[derive(Debug)]
 struct Kept {
     root: PathBuf,
-    record: Record,
+    record: Manifest,
     /// What the file has. `None`: nothing usable.
-    written: Option<Record>,
+    written: Option<Manifest>,
     has_warned: bool,
     /// Whether a server has left its socket for clients that hold no lock.
     has_old_socket: bool,
@@ -62,7 +62,7 @@ struct Kept {
 impl Keeper {
     pub(super) fn new(config: &Config, listens: bool, runtime: Handle) -> Self {
         Self {
-            data_dir: record::absolute(&config.data_dir),
+            data_dir: manifest::absolute(&config.data_dir),
             is_command: config.standing.opener.is_command(),
             is_member: config.is_member(),
             listens,
@@ -92,7 +92,7 @@ impl Keeper {
 
     /// Writes the record of a node that has started. Blocks.
     pub(super) fn begin(&self, node: &LocalNode, config: &Config) {
-        let root = record::root_of(&self.data_dir);
+        let root = manifest::root_of(&self.data_dir);
         record_settings_file(config);
         GuestDeclaration::remove_ended(&self.data_dir);
         let found = Found::read(&root);
@@ -194,7 +194,7 @@ impl Keeper {
         match is_own.then(|| kept.record.write(&kept.root)) {
             Some(Ok(())) => kept.written = Some(kept.record.clone()),
             Some(Err(error)) if !std::mem::replace(&mut kept.has_warned, true) => {
-                tracing::warn!(%error, "cannot write {}: trying again", record::NAME);
+                tracing::warn!(%error, "cannot write {}: trying again", manifest::NAME);
             }
             Some(Err(_)) | None => {}
         }

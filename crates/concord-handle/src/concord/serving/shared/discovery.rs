@@ -1,4 +1,4 @@
-//! The search of one handle for the owner of its directory. Without one, the handle becomes it, or reads the files.
+//! Discovers the owner of a directory for one handle. Without one, the handle becomes it, or reads the files.
 
 use std::io;
 use std::time::Duration;
@@ -34,7 +34,7 @@ const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// How long a new guest waits for the settings of an owner that has just begun to serve.
 const RECORD_TIMEOUT: Duration = Duration::from_millis(500);
 
-pub(super) struct Search {
+pub(super) struct Discovery {
     pub(super) directory: Directory,
     pub(super) link: SocketLink,
     pub(super) config: Config,
@@ -68,7 +68,7 @@ impl From<OpenError> for Miss {
     }
 }
 
-impl Search {
+impl Discovery {
     pub(super) fn new(directory: Directory, mut config: Config, opener: Opener) -> Self {
         // The working directory may change while the handle lives.
         directory.path().clone_into(&mut config.data_dir);
