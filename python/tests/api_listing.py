@@ -17,6 +17,12 @@ MODULES = {
     "concord_kv.limits": None,
     "concord_kv.django.sessions": ["SessionStore"],
 }
+# Settings and tests refer to these by name. Celery, kombu, Django and pytest define how they are called.
+PLUGINS = {
+    "concord_kv.celery": ["Backend", "Transport"],
+    "concord_kv.django.cache": ["Cache"],
+    "concord_kv.pytest_plugin": ["concord", "concord_directory", "concord_redirect"],
+}
 PROTOCOLS = {"__enter__", "__exit__", "__iter__", "__next__", "__bool__"}
 PROTOCOLS |= {"__aenter__", "__aexit__", "__aiter__", "__anext__"}
 
@@ -77,6 +83,9 @@ def listing():
         for name in names or module.__all__:
             item, path = getattr(module, name), f"{module_name}.{name}"
             found.update(describe_class(path, item) if inspect.isclass(item) else [(path, signature(item))])
+    for module_name, names in PLUGINS.items():
+        module = importlib.import_module(module_name)
+        found.update((f"{module_name}.{name}", "plugin") for name in names if hasattr(module, name))
     return found
 
 

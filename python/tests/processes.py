@@ -13,7 +13,8 @@ import threading
 import time
 import urllib.request
 from concurrent.futures import Future
-from pathlib import Path
+
+import psutil
 
 # Only a failing test waits for this long.
 PATIENCE = 120
@@ -76,19 +77,32 @@ def reserved_address():
     with socket.socket() as reservation:
         reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         reservation.bind(("127.0.0.1", 0))
-        yield f"127.0.0.1:{reservation.getsockname()[1]}"
+        address = f"127.0.0.1:{reservation.getsockname()[1]}"
+        if not psutil.LINUX:
+            # On macOS, no server can bind the address of a bound socket, and connections to it time out.
+            reservation.close()
+        yield address
 
 
 def state_of(task):
-    """Returns the letter for the state of a process or thread, and Z if it is gone."""
+    """Returns the state of a process, or on Linux of a thread. One that is gone counts as a zombie."""
     try:
-        return Path(f"/proc/{task}/stat").read_text().rpartition(") ")[2][0]
-    except (FileNotFoundError, ProcessLookupError):
-        return "Z"
+        return psutil.Process(int(task)).status()
+    except psutil.NoSuchProcess:
+        return psutil.STATUS_ZOMBIE
 
 
 def is_running(pid):
-    return state_of(pid) != "Z"
+    return state_of(pid) not in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
+
+
+def command_lines():
+    """Returns the arguments of each process, by its id."""
+    lines = {}
+    for pid in psutil.pids():
+        with contextlib.suppress(psutil.Error, OSError):
+            lines[pid] = psutil.Process(pid).cmdline()
+    return lines
 
 
 def program_of(directory):
@@ -96,19 +110,23 @@ def program_of(directory):
 
 
 def kill_program(directory):
-    with contextlib.suppress(FileNotFoundError, NotADirectoryError, ProcessLookupError):
+    with contextlib.suppress(FileNotFoundError, NotADirectoryError, ProcessLookupError, psutil.Error):
         pid = program_of(directory)
         # The file can outlive its process.
-        if b"serve" in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
+        if "serve" in psutil.Process(pid).cmdline():
             os.kill(pid, signal.SIGKILL)
             wait_for(lambda: not is_running(pid))
 
 
 @contextlib.contextmanager
 def frozen(pid):
+    def tasks():
+        # Linux stops each thread by itself.
+        return os.listdir(f"/proc/{pid}/task") if psutil.LINUX else [pid]
+
     os.kill(pid, signal.SIGSTOP)
     try:
-        wait_for(lambda: all(state_of(thread) in "TZ" for thread in os.listdir(f"/proc/{pid}/task")))
+        wait_for(lambda: all(state_of(task) in (psutil.STATUS_STOPPED, psutil.STATUS_ZOMBIE) for task in tasks()))
         yield
     finally:
         os.kill(pid, signal.SIGCONT)

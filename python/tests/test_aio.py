@@ -63,9 +63,9 @@ async def test_keys_watches_and_recipes_work(adb):
 
 async def test_many_tasks_need_few_connections(adb):
     async def count():
-        return await adb.increment("n"), len(os.listdir("/proc/self/fd"))
+        return await adb.increment("n"), len(os.listdir("/dev/fd"))
 
-    before = len(os.listdir("/proc/self/fd"))
+    before = len(os.listdir("/dev/fd"))
     for task in [asyncio.create_task(adb.get("n")) for _ in range(200)]:
         asyncio.get_running_loop().call_soon(task.cancel)
     sums, descriptors = zip(*await asyncio.gather(*(count() for _ in range(300))), strict=True)

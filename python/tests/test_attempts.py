@@ -74,7 +74,7 @@ def test_a_death_is_an_error_with_its_exception_and_its_text_stays_text(either, 
 def test_a_pause_that_the_store_refuses_counts_as_a_failure(db, mail):
     @mail.worker(attempts=2, backoff=(0.01, 0.01), ttl=PATIENCE)
     def send(job):
-        raise concord_kv.Wait(1e30)
+        raise concord_kv.Snooze(1e30)
 
     id = mail.enqueue(1)
     with working(db):

@@ -25,6 +25,22 @@ def get(result, **options):
     return result.get(timeout=PATIENCE, **options)
 
 
+def missing_events(shop, tasks):
+    """Sends tasks, and returns those of their events that do not arrive."""
+    missing = {(f"t{n}", f"task-{type}") for n in range(tasks) for type in ("received", "started", "succeeded")}
+    deadline = time.monotonic() + PATIENCE
+    with shop.app.connection() as connection:
+        handlers = {"*": lambda event: missing.discard((event.get("uuid"), event["type"]))}
+        receiver = shop.app.events.Receiver(connection, handlers=handlers)
+        receiver.on_consume_ready = lambda *_, **__: [
+            shop.s("echo", n).apply_async(task_id=f"t{n}") for n in range(tasks)
+        ]
+        for _ in receiver.itercapture(timeout=PATIENCE):
+            if not missing or time.monotonic() > deadline:
+                break
+    return missing
+
+
 def uri_of(node):
     return f"concord://{node.address}"
 
@@ -149,15 +165,17 @@ def test_events_and_broadcast_tasks_reach_everybody_and_idle_workers_write_no_ke
     outlast(db, 2.5)
     assert db.put("end", None) == revision + 3
 
-    seen = []
-    with shop.app.connection() as connection:
-        receiver = shop.app.events.Receiver(connection, handlers={"*": seen.append})
-        receiver.on_consume_ready = lambda *_, **__: shop.s("echo", 1).delay()
-        for _ in receiver.itercapture(timeout=PATIENCE):
-            if {"task-succeeded", "task-started"} <= {event["type"] for event in seen}:
-                break
+    assert missing_events(shop, tasks=1) == set()
     shop.app.control.add_consumer("second", reply=True, limit=2, timeout=PATIENCE)
     assert get(shop.s("echo", 2).apply_async(queue="second")) == 2
+
+
+@pools
+def test_each_task_has_all_its_events(shop, pool):
+    shop = shop()
+    shop.worker("--task-events", "--heartbeat-interval", "1", pool=pool)
+    shop.wait_until_ready()
+    assert missing_events(shop, tasks=50) == set()
 
 
 def test_a_broadcast_task_runs_on_each_worker(shop, db, tmp_path):

@@ -316,7 +316,7 @@ def test_greenlets_share_the_connections(uri):
             own.close()
             return own.get(number) == str(number)
         greenlets = gevent.joinall([gevent.spawn(count, number) for number in range(200)], raise_error=True)
-        print(all(one.value for one in greenlets), cache.get("count"), len(os.listdir("/proc/self/fd")) < 100)
+        print(all(one.value for one in greenlets), cache.get("count"), len(os.listdir("/dev/fd")) < 100)
     """
     with Script(["from gevent import monkey; monkey.patch_all()", opening(uri), code]) as script:
         assert script.result() == "True 200 True"

@@ -52,7 +52,7 @@ def test_a_worker_claims_as_many_jobs_as_it_has_slots(db, mail):
 def test_exceptions_fail_wait_or_give_up(db, mail):
     errors = {
         "fails": [SystemExit(1), ValueError("no \udcff")],
-        "gives up": [concord_kv.Wait(0.01), concord_kv.Wait(0), concord_kv.GiveUp("why")],
+        "gives up": [concord_kv.Snooze(0.01), concord_kv.Wait(0), concord_kv.GiveUp("why")],
     }
 
     @mail.worker(attempts=2, backoff=(0.01, 0.01), ttl=PATIENCE)

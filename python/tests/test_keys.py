@@ -86,7 +86,7 @@ def test_each_exception_can_be_pickled():
     ]
     errors = [kind("code", "text", {"key": "a"}) for kind in kinds]
     assert len(errors) == 9
-    for error in [*errors, concord_kv.Wait(timedelta(minutes=1)), concord_kv.GiveUp("why")]:
+    for error in [*errors, concord_kv.Snooze(timedelta(minutes=1)), concord_kv.GiveUp("why")]:
         copy = pickle.loads(pickle.dumps(error))
         assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
 

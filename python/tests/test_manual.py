@@ -9,13 +9,17 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from processes import PATIENCE, Script, reserved_address, wait_for
+from processes import PATIENCE, Script, background, reserved_address, wait_for
 
 ROOT = Path(__file__).parents[2]
 
 
+def blocks(language, page):
+    return re.findall(rf"```{language}\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+
+
 def examples(page):
-    return re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+    return blocks("python", page)
 
 
 @pytest.fixture(autouse=True)
@@ -38,21 +42,74 @@ def test_the_example_of_the_readme_runs_its_job():
         assert example.result() == ""
 
 
-def test_the_short_examples_of_the_guide_run_in_their_order(db):
-    with Script(examples("docs/guide/python.md")[1:]) as example:
-        assert example.result().splitlines() == ["put user:bob {}", "host-1", "sending paid", "True"]
-    assert db.get("sent") == 1
+def run_page(name):
+    with Script(examples(f"docs/guide/{name}.md")) as example:
+        return example.result().splitlines()
 
 
-def test_the_examples_of_the_page_on_jobs_run_in_their_order(db):
-    module, *others, _ = examples("docs/guide/python-jobs.md")
-    with Script([module, *others, "print(db.run_until_idle())"]) as example:
-        assert example.result().splitlines() == ["dropped", "sending to ada", "POST https://example.org", "2"]
+def test_the_start_books_its_order_once_after_the_kill():
+    Path("shop.py").write_text(examples("docs/guide/start-python.md")[0])
+    session = "".join(blocks("console", "docs/guide/start-python.md"))
+    assert "$ kill -9" in session
+    with Script(["import os\nos.execvp('sh', ['sh'])"], env={**os.environ, "PYTHONUNBUFFERED": "1"}) as shell:
+        for step in session.split("$ ")[1:]:
+            command, *expected = step.splitlines()
+            if command.startswith("kill"):
+                # A person needs longer for the next command than the process needs to end.
+                command += " && { wait $! || true; }"
+            if not command.endswith("&"):
+                command += "; echo status $?"
+                expected.append("status 0")
+            print(command, file=shell.stdin, flush=True)
+            assert [background(shell.line).result(PATIENCE) for _ in expected] == expected, command
+
+
+def test_each_task_page_begins_with_both_languages():
+    tasks = (ROOT / "docs/README.md").read_text().partition("## Tasks\n")[2].partition("\n#")[0]
+    pages = re.findall(r"\]\((.*?)\)", tasks)
+    assert len(pages) >= 8
+    for page in pages:
+        before, _, rest = (ROOT / "docs" / page).read_text().partition("```python\n")
+        assert before.count("\n## ") <= 1 and "```rust\n" in rest.partition("\n## ")[0], page
+
+
+def test_the_page_on_jobs_runs(db):
+    assert run_page("jobs") == ["attempt 1 of a mail to ada", "dropped"]
+    assert db.get("count:sent") == 1
     assert [job.id for job in db.queue("pages").jobs()] == ["home"]
 
 
-def test_the_example_of_a_test_passes(pytester, monkeypatch):
-    module, *_, test = examples("docs/guide/python-jobs.md")
+def test_the_page_on_retries_runs(db):
+    *attempts, dead = run_page("retries")
+    assert attempts == ["attempt 1", "attempt 2", "attempt 3"]
+    assert dead.startswith("order-1 is dead:") and "the bank does not answer" in dead
+    assert db.queue("charges").get("order-1").state == "waiting"
+
+
+def test_the_page_on_schedules_runs():
+    *reports, schedules = run_page("schedules")
+    # At night, the other schedule can tick too.
+    assert reports and set(reports) <= {"a report on stock", "a report on sales"}
+    assert schedules == "['sales']"
+
+
+def test_the_page_on_locks_runs(db):
+    assert run_page("recipes") == ["the lock is taken", "balance 80", "the leader is 10.0.0.1:8080"]
+    assert db.get("dispatch:round") == 3
+
+
+def test_the_page_on_rate_limits_runs():
+    assert run_page("rate-limits") == [*["granted"] * 3, "denied", "POST https://example.org", "True"]
+
+
+def test_the_page_on_keys_runs(db):
+    assert run_page("keys") == ["session:7 is active", "ada has 15", "put user:bob {}"]
+    # The page on tables gives this form.
+    assert [row.key for row in db.scan("invoice:")] == ["invoice:Ada$20Ltd#00000000000000000007"]
+
+
+def test_the_page_on_tests_passes(pytester, monkeypatch):
+    module, test = examples("docs/guide/testing.md")
     pytester.makepyfile(shop=module, test_shop=test)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.chdir(pytester.path)
@@ -60,9 +117,15 @@ def test_the_example_of_a_test_passes(pytester, monkeypatch):
     assert not (pytester.path / "data").exists()
 
 
+def test_the_module_of_the_page_on_workers_runs():
+    (module,) = examples("docs/guide/python-jobs.md")
+    with Script([module, "mail.enqueue({'to': 'ada'})\ndb.run_until_idle()"]) as example:
+        assert example.result() == "sending to ada"
+
+
 def test_the_first_task_of_the_page_on_celery_runs(celery_site, tmp_path, monkeypatch):
     (tmp_path / "tasks.py").write_text(examples("docs/guide/celery.md")[0])
-    worker, caller = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/guide/celery.md").read_text(), re.DOTALL)[:2]
+    worker, caller = blocks("sh", "docs/guide/celery.md")[:2]
     monkeypatch.setenv("PYTHONPATH", str(celery_site), prepend=os.pathsep)
     with Script([f"import os\nos.system({worker!r})"]):
         assert subprocess.check_output(caller, shell=True, text=True, timeout=PATIENCE) == "5\n"

@@ -1,6 +1,5 @@
 """The program on demand, and the ways to name a store."""
 
-import contextlib
 import fcntl
 import os
 import shutil
@@ -10,8 +9,9 @@ import sys
 import time
 from pathlib import Path
 
+import psutil
 import pytest
-from processes import PATIENCE, background, frozen, is_running, kill_program, program_of, wait_for
+from processes import PATIENCE, background, command_lines, frozen, is_running, kill_program, program_of, wait_for
 
 import concord_kv
 from concord_kv._transport import directory as directory_module
@@ -113,7 +113,7 @@ def test_a_file_is_no_directory(db, directory):
 def test_a_missing_program_names_the_remedy(db, tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(concord_kv.OpenError, match="nor on PATH: install"):
+    with pytest.raises(concord_kv.OpenError, match="nor on PATH: install.*`cargo build`.*target/debug to PATH"):
         db.get("key")
 
 
@@ -130,6 +130,14 @@ def fake_program(folder):
     folder.mkdir(parents=True)
     (folder / "concord").touch(0o755)
     return str(folder / "concord")
+
+
+def test_without_a_wheel_the_program_comes_from_the_path(tmp_path, monkeypatch):
+    built = fake_program(tmp_path / "target/debug")
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
+    monkeypatch.setattr(sys, "path", [])
+    monkeypatch.setenv("PATH", str(tmp_path / "target/debug"))
+    assert program.find() == built
 
 
 @pytest.mark.parametrize(
@@ -199,10 +207,7 @@ def test_a_tilde_means_the_home_directory_unless_such_a_folder_exists(tmp_path, 
 @pytest.mark.parametrize("victim", ["server", "starter"])
 def test_a_start_that_is_killed_is_repeated(db, directory, victim):
     def servers():
-        for process in Path("/proc").glob("[0-9]*"):
-            with contextlib.suppress(OSError):
-                if f"serve\0{directory}\0--detached".encode() in (process / "cmdline").read_bytes():
-                    yield int(process.name)
+        return (pid for pid, words in command_lines().items() if f"serve {directory} --detached" in " ".join(words))
 
     directory.mkdir()
     # A server waits for this lock.
@@ -210,7 +215,7 @@ def test_a_start_that_is_killed_is_repeated(db, directory, victim):
     fcntl.flock(lock, fcntl.LOCK_EX)
     call = background(db.increment, "runs")
     server = wait_for(lambda: next(servers(), None))
-    starter = int(Path(f"/proc/{server}/stat").read_text().rpartition(") ")[2].split()[1])
+    starter = psutil.Process(server).ppid()
     os.kill(server if victim == "server" else starter, signal.SIGKILL)
     os.close(lock)
     assert call.result(PATIENCE) == 1

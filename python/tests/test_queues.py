@@ -209,7 +209,7 @@ def test_a_schedule_keeps_skip_overlaps_unless_it_is_given(db, mail):
 
 def test_a_negative_delay_has_passed(db, mail):
     mail.enqueue(1, after=-0.2)
-    assert (mail.status().due, concord_kv.Wait(-0.2).after) == (1, 0)
+    assert (mail.status().due, concord_kv.Snooze(-0.2).after) == (1, 0)
 
 
 def test_each_staggered_denial_waits_one_permit_longer(db):

@@ -8,12 +8,8 @@ import pytest
 from api_listing import listing
 
 RELEASED = dict(line.split(": ", 1) for line in Path(__file__).with_name("released_api.txt").read_text().splitlines())
-CHANGED = {
-    # It was not `async`, so `async with` has never worked.
-    "concord_kv.aio.Concord.__aenter__": "async def (self) -> Concord",
-    # The same decorator, whose type now names the value of the job.
-    **{path: RELEASED[path].replace("Callable", "WorkerDecorator") for path in RELEASED if path.endswith(".worker")},
-}
+# Signatures that differ from the released ones without breaking a program, each with its reason.
+CHANGED = {}
 
 
 def parse(description):

@@ -1,14 +1,12 @@
 """What a user runs and tests workers with: the command, `run_until_idle`, and the fixtures."""
 
-import contextlib
 import signal
 import subprocess
 import sys
 import threading
-from pathlib import Path
 
 import pytest
-from processes import PATIENCE, is_running, wait_for
+from processes import PATIENCE, command_lines, is_running, wait_for
 
 import concord_kv
 
@@ -21,7 +19,7 @@ def test_due_jobs_run_in_the_calling_thread_until_none_is_left(db, mail):
     @orders.worker()
     def book(job):
         if job.value == "not yet":
-            raise concord_kv.Wait(3600)
+            raise concord_kv.Snooze(3600)
         mail.enqueue(job.value)
 
     orders.enqueue_many(["not yet", "now"])
@@ -151,6 +149,4 @@ def test_the_fixtures_give_each_test_a_store_and_leave_no_process(pytester, monk
     programs = (pytester.path / "programs").read_text().split()
     assert len(programs) == 3 and not any(is_running(pid) for pid in programs)
     assert not (pytester.path / "production").exists()
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            assert str(pytester.path).encode() not in (process / "cmdline").read_bytes()
+    assert not any(str(pytester.path) in word for words in command_lines().values() for word in words)

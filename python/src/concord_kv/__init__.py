@@ -27,6 +27,7 @@ from ._errors import (
     NotFound,
     OpenError,
     OutcomeUnknown,
+    Snooze,
     Unavailable,
     Wait,
 )
@@ -60,6 +61,7 @@ __all__ = [
     "ScheduleInfo",
     "Transaction",
     "Unavailable",
+    "Snooze",
     "Wait",
     "Watch",
     "connect",

@@ -208,7 +208,7 @@ class Concord(BaseConcord):
     def run_until_idle(self) -> int:
         """Runs the due jobs of all workers one after another in this thread, until none is due. For tests.
 
-        Returns the number of attempts. If a job raises anything but `Wait`, its attempt fails, and this raises it.
+        Returns the number of attempts. If a job raises anything but `Snooze`, its attempt fails, and this raises it.
         """
         return finish(self._runner.run_until_idle())
 

@@ -61,7 +61,7 @@ class Lost(ConditionFailed):
     """The lock, leadership or job is no longer held."""
 
 
-class Wait(Exception):
+class Snooze(Exception):
     """Raise this in a job to run it again after a pause. The attempt does not count.
 
     Args:
@@ -73,12 +73,16 @@ class Wait(Exception):
         self.after = max(seconds(after), 0)
 
 
+Wait = Snooze
+"""Another name of `Snooze`."""
+
+
 class GiveUp(Exception):
     """Raise this in a job to make it a dead job at once, with this text as its error."""
 
 
 # Tracebacks show the names that programs import.
-for _public in (Error, *Error.__subclasses__(), *ConditionFailed.__subclasses__(), Wait, GiveUp):
+for _public in (Error, *Error.__subclasses__(), *ConditionFailed.__subclasses__(), Snooze, GiveUp):
     _public.__module__ = "concord_kv"
 
 _CLASSES: dict[str, type[Error]] = {

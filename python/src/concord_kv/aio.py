@@ -1,4 +1,7 @@
-"""The interface for asyncio. It has the names of `concord_kv`. Await whatever uses the store."""
+"""The interface for asyncio. It has the names of `concord_kv`. Await whatever uses the store.
+
+Its results and exceptions, and `escape_name`, are the same objects as in `concord_kv`.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +24,7 @@ from ._errors import (
     NotFound,
     OpenError,
     OutcomeUnknown,
+    Snooze,
     Unavailable,
     Wait,
 )
@@ -67,6 +71,7 @@ __all__ = [
     "ScheduleInfo",
     "Transaction",
     "Unavailable",
+    "Snooze",
     "Wait",
     "Watch",
     "connect",
@@ -261,7 +266,7 @@ class Concord(BaseConcord):
     async def run_until_idle(self) -> int:
         """Runs the due jobs of all workers one after another, until none is due. For tests.
 
-        Returns the number of attempts. If a job raises anything but `Wait`, its attempt fails, and this raises it.
+        Returns the number of attempts. If a job raises anything but `Snooze`, its attempt fails, and this raises it.
         """
         return await self._runner.run_until_idle()
 

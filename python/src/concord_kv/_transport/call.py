@@ -17,8 +17,8 @@ from .pool import REQUESTS_MAX, Pool
 from .scope import Scope
 from .write_ids import READ_POSITION
 
-# After this silence, the next endpoint is tried. It doubles when all were silent, so a slow request still succeeds.
-_SILENCE_SECONDS = 2
+# After this read timeout, the next endpoint is tried. It doubles when all timed out, so a slow request still succeeds.
+_READ_TIMEOUT_SECONDS = 2
 _PAUSE_SECONDS_MAX = 0.25
 # These can arise before the store looks up the write id, so they say nothing about an earlier attempt.
 _BEFORE_THE_STORE = ("unauthorized", "forbidden", "unsupported", "bad_response", "open_failed", "closed")
@@ -64,7 +64,7 @@ class Call:
         # The last failure at each endpoint.
         self._causes: dict[Endpoint, Exception] = {}
         self._failures = 0
-        self._silences = 0
+        self._read_timeouts = 0
         self._is_probe = self._request.is_probe or (self._request.fails_fast and self._pool.breaker.is_open())
         if self._is_probe:
             self._pool.breaker.check_may_probe()
@@ -106,7 +106,7 @@ class Call:
         self._check_open()
         # A broken connection would leave a write with an unknown outcome, and use up the one attempt of a probe.
         idle = self._pool.take_idle(endpoint, must_work=self._request.is_write or self._is_probe)
-        return idle or await endpoint.connect(self._driver, Timeouts(self._deadline, self._silence(endpoint)))
+        return idle or await endpoint.connect(self._driver, Timeouts(self._deadline, self._read_timeout(endpoint)))
 
     async def _exchange(self, endpoint: Endpoint, connection: Connection, request: Request) -> Response:
         try:
@@ -120,7 +120,7 @@ class Call:
             if request.is_write:
                 headers += f"x-concord-write-id: {self._write_id}\r\n"
                 self._open_writes += 1
-            timeouts = Timeouts(self._deadline, self._silence(endpoint) + request.wait)
+            timeouts = Timeouts(self._deadline, self._read_timeout(endpoint) + request.wait)
             return await connection.exchange(request.encode(endpoint.base_path, headers), timeouts)
         finally:
             if self._scope:
@@ -139,11 +139,11 @@ class Call:
         self._pool.breaker.close()
         return data
 
-    def _silence(self, endpoint: Endpoint) -> float:
+    def _read_timeout(self, endpoint: Endpoint) -> float:
         if not endpoint.is_remote:
             return self._timeout
-        rounds = self._silences // len(self._pool.endpoints)
-        return min(_SILENCE_SECONDS, self._timeout / 3) * 2.0**rounds
+        rounds = self._read_timeouts // len(self._pool.endpoints)
+        return min(_READ_TIMEOUT_SECONDS, self._timeout / 3) * 2.0**rounds
 
     def _is_abandoned(self) -> bool:
         is_closed = self._pool.is_closed and not (self._request.outlasts_close and self._pool.sends_releases)
@@ -161,7 +161,7 @@ class Call:
             return True
         self._causes[endpoint] = failure
         self._failures += 1
-        self._silences += isinstance(failure, TimeoutError)
+        self._read_timeouts += isinstance(failure, TimeoutError)
         if not is_throttled(failure):
             self._pool.fail_over(endpoint)
         elif isinstance(failure, Error) and failure.code == "overloaded":
@@ -193,7 +193,7 @@ class Call:
 
     def _give_up(self, failure: Exception) -> Error:
         causes = "; ".join(f"{endpoint.name}: {cause}" for endpoint, cause in self._causes.items()) or str(failure)
-        if self._silences and self._pool.endpoint.is_remote:
+        if self._read_timeouts and self._pool.endpoint.is_remote:
             causes += " (a node is also silent while it waits for a quorum)"
         if self._open_writes:
             details = failure.details if isinstance(failure, OutcomeUnknown) else None

@@ -25,13 +25,13 @@ class Timeouts:
     """An attempt ends at the deadline, or when the server has been silent for that many seconds."""
 
     deadline: float
-    silence: float
+    read_timeout: float
 
     def next_wait(self) -> float:
         left = self.deadline - steady_clock()
         if left <= 0:
             raise TimedOut("timed out")
-        return min(left, self.silence)
+        return min(left, self.read_timeout)
 
 
 class Endpoint(Protocol):

@@ -23,7 +23,7 @@ _HEADERS = "host: localhost\r\n"
 _HOLDS_LOCK = "x-concord-holds-lock: 1\r\n"
 _FINISH = b"POST /finish HTTP/1.0\r\n\r\n"
 # The server answers each second while it works.
-_FINISH_SILENCE_SECONDS = 5
+_FINISH_READ_TIMEOUT_SECONDS = 5
 _FINISH_REQUESTS_MAX = 600
 
 
@@ -133,7 +133,7 @@ def _wait_for_overdue_work() -> None:
 
 def _is_finished(directory: str) -> bool:
     with socket.socket(socket.AF_UNIX) as connection, _short_path(directory) as path:
-        connection.settimeout(_FINISH_SILENCE_SECONDS)
+        connection.settimeout(_FINISH_READ_TIMEOUT_SECONDS)
         connection.connect(f"{path}/{_SOCKET}")
         connection.sendall(_FINISH)
         with connection.makefile("rb") as answer:

@@ -20,6 +20,7 @@ _OUTPUT_BYTES_MAX = 16 << 10
 _STARTS_MAX = 3
 _POLL_SECONDS = 0.01
 _REMEDY = "install the wheel of crates/concord-server from the same release as this package"
+_REMEDY_IF_MISSING = f"{_REMEDY}, or run `cargo build` in a checkout and add its target/debug to PATH"
 
 
 def find() -> str:
@@ -28,7 +29,7 @@ def find() -> str:
     for folder in (*_wheel_folders(), beside, None):
         if found := shutil.which("concord", path=folder):
             return os.path.abspath(found)
-    raise OpenError("open_failed", f"the program `concord` is neither in {beside} nor on PATH: {_REMEDY}")
+    raise OpenError("open_failed", f"the program `concord` is neither in {beside} nor on PATH: {_REMEDY_IF_MISSING}")
 
 
 def _wheel_folders() -> Iterator[str]:

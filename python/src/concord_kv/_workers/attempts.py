@@ -8,7 +8,7 @@ import sys
 import traceback
 from types import FrameType, TracebackType
 
-from .._errors import GiveUp, Lost, Wait
+from .._errors import GiveUp, Lost, Snooze
 from .._log import log
 from .._operations import ends
 from .._operations.claims import Claim
@@ -27,7 +27,7 @@ def conclude(claim: Claim, error: BaseException | None, attempts: int) -> End | 
         return None
     if error is None:
         return ends.SUCCESS
-    if isinstance(error, Wait) and hasattr(error, "after"):
+    if isinstance(error, Snooze) and hasattr(error, "after"):
         return ends.snooze(error.after)
     if isinstance(error, GiveUp):
         _log_failure(claim, "has given up", True, error)

@@ -1,7 +1,7 @@
 """Runs the due jobs one after another, for a test or a script."""
 
 from .._client import Client
-from .._errors import Lost, Wait
+from .._errors import Lost, Snooze
 from .._operations import ends
 from .._operations.claimer import Claimer
 from .._operations.claims import Claim
@@ -40,5 +40,5 @@ async def _run(client: Client, claim: Claim, options: Options, handler: Handler)
     claim.forget()
     if end is ends.OVERRUN:
         raise Lost("condition_failed", f"{claim} has exceeded its time limit") from error
-    if error is not None and not isinstance(error, Wait):
+    if error is not None and not isinstance(error, Snooze):
         raise error

@@ -1,5 +1,7 @@
 """A broker and a result backend for Celery. Celery finds both by the scheme `concord`, without an import.
 
+    app.conf.broker_url = app.conf.result_backend = "concord:///var/lib/shop"
+
 A program that uses kombu alone imports this module before it connects.
 """
 

@@ -1,8 +1,9 @@
-"""The signals of Celery by which a redelivered task records that it runs. They arrive in the process of the task."""
+"""What the broker does at the signals of Celery."""
 
 from typing import Any
 
-from celery import signals
+from celery import VERSION, signals
+from celery.concurrency.thread import TaskPool as ThreadPool
 
 from .._client import Client
 from ._redelivery import START_PROPERTY, record_end, record_start
@@ -18,6 +19,7 @@ def _start_of(task: Any) -> tuple[Client, str] | None:
 
 
 def _on_start(task: Any, **_: Any) -> None:
+    """A redelivered task records that it runs. This signal arrives in the process of the task."""
     if start := _start_of(task):
         record_start(*start)
 
@@ -27,5 +29,13 @@ def _on_end(task: Any, **_: Any) -> None:
         record_end(*start)
 
 
+def _send_events_singly(sender: Any, **_: Any) -> None:
+    """Before 5.7, Celery drops the events that a thread buffers while the buffer is being published."""
+    if isinstance(sender.pool, ThreadPool) and sender.conninfo.transport.driver_type == "concord":
+        sender.event_dispatcher.buffer_group = frozenset()
+
+
+if VERSION < (5, 7):
+    signals.task_received.connect(_send_events_singly, weak=False)
 signals.task_prerun.connect(_on_start, weak=False)
 signals.task_postrun.connect(_on_end, weak=False)
