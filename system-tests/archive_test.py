@@ -278,8 +278,14 @@ class Drill:
         assert self.restore(place.url).stderr.count(" to revision ") == 2, "both archives are listed with their times"
         with self.paused():
             shutil.copytree(self.work / "original", self.work / "copy")
-        self.start("copy")
-        wait("a write", lambda: self.ask("copy", "put", "key/0", "of the copy") is not None)
+        refused = self.run("start", "--data-dir", self.work / "copy", "--http", "127.0.0.1:0")
+        assert refused.returncode != 0 and "belongs to the original" in refused.stderr, refused
+        # On another machine, the copy does not see the directory of its original.
+        with self.paused():
+            (self.work / "original").rename(self.work / "unseen")
+            self.start("copy")
+            wait("a write", lambda: self.ask("copy", "put", "key/0", "of the copy") is not None)
+            (self.work / "unseen").rename(self.work / "original")
         self.write("original")
         self.proven("copy")
         health = self.proven("original", also="writes history")

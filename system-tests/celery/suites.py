@@ -181,7 +181,8 @@ def main():
     parser.add_argument("--only-redis", action="store_true")
     parser.add_argument("--processes", type=int, default=6)
     parser.add_argument("--attempts", type=int, default=3)
-    parser.add_argument("--timeout", type=int, default=150, help="the seconds for one test")
+    # One of Celery's tests waits for 147 seconds on any store.
+    parser.add_argument("--timeout", type=int, default=240, help="the seconds for one test")
     options = parser.parse_args()
     counts, faults = zip(*(suites[name](options) for name in options.suite or suites), strict=True)
     if not any(counts):

@@ -19,6 +19,13 @@ impl Args {
         }
     }
 
+    #[cfg(test)]
+    pub(crate) fn of(words: &[&str]) -> Self {
+        Self {
+            rest: words.iter().map(|&word| word.to_owned()).collect(),
+        }
+    }
+
     /// Takes the first word, the command.
     pub(crate) fn command(&mut self) -> Option<String> {
         (!self.rest.is_empty()).then(|| self.rest.remove(0))
@@ -82,6 +89,15 @@ impl Args {
         self.value::<PathBuf>(name)?.map(absolute).transpose()
     }
 
+    /// Takes `--name DIRECTORY`, and returns the absolute path of that directory.
+    pub(crate) fn directory(&mut self, name: &str) -> Result<Option<PathBuf>, Failure> {
+        let absolute = |path: PathBuf| {
+            let found = path.canonicalize().ok().filter(|found| found.is_dir());
+            found.ok_or_else(|| format!("{name}: {} is not a directory", path.display()))
+        };
+        self.value::<PathBuf>(name)?.map(absolute).transpose()
+    }
+
     /// Everything not taken yet, for a program that parses it itself.
     pub(crate) fn into_rest(self) -> Vec<String> {
         self.rest
@@ -105,9 +121,7 @@ mod tests {
     use super::*;
 
     fn args(words: &[&str]) -> Args {
-        Args {
-            rest: words.iter().map(|&word| word.to_owned()).collect(),
-        }
+        Args::of(words)
     }
 
     #[test]

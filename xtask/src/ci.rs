@@ -7,7 +7,7 @@ use std::time::Instant;
 use crate::args::Args;
 use crate::crates::Crates;
 use crate::test::{self, Tests};
-use crate::{Failure, api, bench, check, deps, fuzz, packages, python, ruff, shell, tidy};
+use crate::{Failure, api, bench, check, deps, fuzz, packages, python, ruff, shell, site, tidy};
 
 type Gate = (&'static str, fn() -> Result<(), Failure>);
 
@@ -20,12 +20,13 @@ const TESTS: [Gate; 3] = [
     ("python", || python::test(None, None, false)),
 ];
 
-/// The gates besides the tests. The first four do not lock the build directory of the tests, so they never delay them.
-const GATES: [Gate; 10] = [
+/// The gates besides the tests. The first five do not lock the build directory of the tests, so they never delay them.
+const GATES: [Gate; 11] = [
     ("tidy", tidy::run),
     ("deps", deps::run),
     ("fmt", check::fmt),
     ("ruff", ruff::run),
+    ("site", || site::test().and_then(|()| site::build())),
     ("clippy", || check::clippy(&Crates::All)),
     ("rustdoc and api", || api::check(&ALL, &[])),
     ("package", packages::pack),

@@ -1,272 +1,204 @@
-//! `dist`: builds a release for Linux: an archive, a Debian package, and the two wheels for Python.
+//! `dist`: builds the files of a release. Each platform gets an archive, a wheel, and on Linux a Debian package.
 //!
-//! The first two contain the program with its completions and manual pages, the systemd unit, example settings, alert
-//! rules and the licences.
+//! All files of a platform have the same program, which is compiled once. A run works in a private directory, and then
+//! renames the complete files into the output. So two runs can share that.
 
-use std::fs;
+mod archive;
+mod compile;
+mod debian;
+mod platform;
+pub(crate) mod wheels;
+
 use std::path::{Path, PathBuf};
 
+use self::compile::Compiler;
+use self::platform::GLIBC_MINOR;
+pub(crate) use self::platform::Platform;
 use crate::args::Args;
-use crate::{Failure, python, shell};
+use crate::files::{self, Staging};
+use crate::{Failure, VERSION, python, shell, toolchain};
 
-const SHELLS: [(&str, &str); 3] = [
-    ("bash", "concord.bash"),
-    ("zsh", "_concord"),
-    ("fish", "concord.fish"),
-];
+/// A program to pack.
+struct Program {
+    platform: Platform,
+    path: PathBuf,
+    /// The newest glibc that it may need.
+    glibc_minor_max: u32,
+}
 
-/// Files of the repository, with their paths in the archive.
-const FILES: [(&str, &str); 8] = [
-    ("README.md", "README.md"),
-    ("CHANGELOG.md", "CHANGELOG.md"),
-    ("docs/operations/upgrade.md", "UPGRADE.md"),
-    ("LICENSE-MIT", "LICENSE-MIT"),
-    ("LICENSE-APACHE", "LICENSE-APACHE"),
-    ("deploy/systemd/concord.service", "systemd/concord.service"),
-    ("deploy/concord.toml", "concord.toml"),
-    (
-        "deploy/prometheus/concord.rules.yml",
-        "prometheus/concord.rules.yml",
-    ),
-];
-
+/// The `dist` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     args.retired_flag("--profile-guided");
-    let program = args.file("--program")?;
+    let given = args.file("--program")?;
     let only_wheels: Option<PathBuf> = args.value("--wheels")?;
+    let names: Option<String> = args.value("--platforms")?;
     args.finish()?;
-    let dist = target().join("dist");
-    let program = program.map_or_else(|| build(&target()), Ok)?;
-    if let Some(directory) = only_wheels {
-        let directory = std::path::absolute(directory).map_err(|error| format!("--wheels: {error}"))?;
-        return python::wheels(&program, &directory);
+    let host = Platform::host()?;
+    let platforms = match (&given, &names) {
+        (Some(_), Some(_)) => return Err("use either --program or --platforms".to_owned()),
+        (Some(program), None) => host.choose(Some(Platform::of_program(program)?.name()))?,
+        (None, Some(names)) => host.choose(Some(names))?,
+        (None, None) => installed(host, &toolchain::find()?)?,
+    };
+    let has_archives = only_wheels.is_none();
+    if has_archives && !platforms.contains(&host) {
+        return Err(format!(
+            "the manual pages come from a program for {}: build that too, or use --wheels",
+            host.name()
+        ));
     }
-    let version = env!("CARGO_PKG_VERSION");
-    let machine = std::env::consts::ARCH;
-    let name = format!("concord-{version}-{machine}-linux");
-    let staged = dist.join(&name);
-    shell::remove(&staged)?;
-    stage(&program, &staged)?;
-    let archive = dist.join(format!("{name}.tar.gz"));
-    let mut tar = std::process::Command::new("tar");
-    shell::run(
-        tar.args(["--owner=0", "--group=0", "--sort=name", "-czf"])
-            .arg(&archive)
-            .arg("-C")
-            .arg(&dist)
-            .arg(&name),
+    let output = std::path::absolute(only_wheels.unwrap_or_else(directory))
+        .map_err(|error| format!("--wheels: {error}"))?;
+    let tools = python::tools("dist")?;
+    let (work, made) = (Staging::inside(&output)?, Staging::inside(&output)?);
+    let programs = provide(given.as_deref(), &platforms, &tools, work.path())?;
+    let native = programs
+        .iter()
+        .find(|program| has_archives && program.platform == host);
+    wheels::pack_package(&tools, made.path())?;
+    for program in &programs {
+        pack(program, native, &tools, made.path())?;
+    }
+    deliver(made.path(), &output)
+}
+
+/// Returns the platforms that the host can build with this toolchain, and names those that are left out.
+fn installed(host: Platform, toolchain: &Path) -> Result<Vec<Platform>, Failure> {
+    let mut platforms = host.choose(None)?;
+    platforms.retain(|platform| {
+        let lack = toolchain::must_build_std(toolchain, platform.rust_target()).err();
+        let lack = lack.filter(|_| *platform != host);
+        if let Some(lack) = &lack {
+            shell::say(&format!("SKIPPED: {}, because {lack}", platform.name()));
+        }
+        lack.is_none()
+    });
+    Ok(platforms)
+}
+
+/// Returns the default directory of the files.
+pub(crate) fn directory() -> PathBuf {
+    shell::root().join(shell::target()).join("dist")
+}
+
+pub(crate) fn archive_name(platform: Platform) -> String {
+    format!("{}.tar.gz", stem(platform))
+}
+
+pub(crate) fn debian_name(platform: Platform) -> Option<String> {
+    platform.debian_machine().map(debian::file_name)
+}
+
+fn stem(platform: Platform) -> String {
+    format!("concord-{VERSION}-{}", platform.name())
+}
+
+/// Puts a program for each platform into `work`, where no other build changes it.
+fn provide(
+    given: Option<&Path>,
+    platforms: &[Platform],
+    tools: &Path,
+    work: &Path,
+) -> Result<Vec<Program>, Failure> {
+    let mut programs = Vec::new();
+    for &platform in platforms {
+        let path = work.join(platform.name());
+        match given {
+            Some(given) => files::copy(given, &path)?,
+            None => Compiler::find(tools, platforms)?.compile(platform, &path)?,
+        }
+        files::executable(&path)?;
+        let glibc_minor_max = given.map_or(GLIBC_MINOR, |_| u32::MAX);
+        programs.push(Program {
+            platform,
+            path,
+            glibc_minor_max,
+        });
+    }
+    Ok(programs)
+}
+
+/// Makes the wheel of a program. With a program that runs on this machine, it also makes the other files.
+fn pack(program: &Program, native: Option<&Program>, tools: &Path, made: &Path) -> Result<(), Failure> {
+    let platform = program.platform;
+    let glibc_minor = wheels::pack_program(tools, &program.path, platform, made)?;
+    if let Some(minor) = glibc_minor.filter(|minor| *minor > program.glibc_minor_max) {
+        return Err(format!(
+            "the program for {} needs glibc 2.{minor}, but must run with 2.{GLIBC_MINOR}",
+            platform.name()
+        ));
+    }
+    let Some(native) = native else {
+        return Ok(());
+    };
+    let staging = Staging::inside(made)?;
+    let contents = staging.path().join(stem(platform));
+    archive::stage(&program.path, &native.path, &contents)?;
+    archive::pack(
+        staging.path(),
+        &stem(platform),
+        &made.join(archive_name(platform)),
     )?;
-    shell::say(&format!("created {}", archive.display()));
-    let package = debian(&staged, &dist, version)?;
-    shell::say(&format!("created {}", package.display()));
-    python::wheels(&program, &dist)
-}
-
-fn target() -> PathBuf {
-    shell::root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
-}
-
-/// Builds the program with support for S3 backups.
-fn build(target: &Path) -> Result<PathBuf, Failure> {
-    let mut cargo = shell::cargo(&["build", "--profile", "archive", "--locked"]);
-    cargo
-        .args([
-            "--package",
-            "concord-server",
-            "--features",
-            "s3",
-            "--bin",
-            "concord",
-        ])
-        .env("CARGO_TARGET_DIR", target);
-    shell::run(&mut cargo)?;
-    Ok(target.join("archive/concord"))
-}
-
-/// Copies the contents of the archive into a directory.
-fn stage(program: &Path, to: &Path) -> Result<(), Failure> {
-    copy(program, &to.join("bin/concord"))?;
-    for (from, name) in FILES {
-        copy(&shell::root().join(from), &to.join(name))?;
-    }
-    for (shell_name, file) in SHELLS {
-        let script = printed(program, &["completions", shell_name])?;
-        write(&to.join("completions").join(file), &script)?;
-    }
-    shell::run(
-        std::process::Command::new(program)
-            .args(["man", "--dir"])
-            .arg(to.join("man")),
-    )
-}
-
-fn printed(program: &Path, arguments: &[&str]) -> Result<String, Failure> {
-    shell::output(std::process::Command::new(program).args(arguments))
-}
-
-/// Builds the Debian package. It installs the program in `/usr/bin`. The service reads its
-/// settings from `/etc/concord/concord.toml`.
-fn debian(staged: &Path, dist: &Path, version: &str) -> Result<PathBuf, Failure> {
-    let machine = debian_machine();
-    let root = dist.join("deb");
-    shell::remove(&root)?;
-    let documents = root.join("usr/share/doc/concord");
-    copy(&staged.join("bin/concord"), &root.join("usr/bin/concord"))?;
-    for (from, to) in [
-        (
-            "completions/concord.bash",
-            "usr/share/bash-completion/completions/concord",
-        ),
-        (
-            "completions/_concord",
-            "usr/share/zsh/vendor-completions/_concord",
-        ),
-        (
-            "completions/concord.fish",
-            "usr/share/fish/vendor_completions.d/concord.fish",
-        ),
-    ] {
-        copy(&staged.join(from), &root.join(to))?;
-    }
-    let pages = fs::read_dir(staged.join("man")).map_err(|error| error.to_string())?;
-    for page in pages {
-        let page = page.map_err(|error| error.to_string())?;
-        copy(
-            &page.path(),
-            &root.join("usr/share/man/man1").join(page.file_name()),
-        )?;
-    }
-    for name in [
-        "README.md",
-        "CHANGELOG.md",
-        "UPGRADE.md",
-        "concord.toml",
-        "prometheus/concord.rules.yml",
-    ] {
-        copy(&staged.join(name), &documents.join(name))?;
-    }
-    let licences = ["LICENSE-MIT", "LICENSE-APACHE"].map(|name| fs::read_to_string(staged.join(name)));
-    let licences = licences.into_iter().collect::<Result<Vec<_>, _>>();
-    write(
-        &documents.join("copyright"),
-        &licences.map_err(|error| error.to_string())?.join("\n"),
-    )?;
-    let unit =
-        fs::read_to_string(staged.join("systemd/concord.service")).map_err(|error| error.to_string())?;
-    write(
-        &root.join("lib/systemd/system/concord.service"),
-        &unit.replace("/usr/local/bin/concord", "/usr/bin/concord"),
-    )?;
-    let libraries = libraries(dist, &root)?;
-    write(
-        &root.join("DEBIAN/control"),
-        &control(version, machine, &libraries),
-    )?;
-    for (name, text) in [("postinst", POSTINST), ("prerm", PRERM), ("postrm", POSTRM)] {
-        let script = root.join("DEBIAN").join(name);
-        write(&script, text)?;
-        executable(&script)?;
-    }
-    let package = dist.join(format!("concord_{version}_{machine}.deb"));
-    let mut build = std::process::Command::new("dpkg-deb");
-    shell::run(
-        build
-            .args(["--build", "--root-owner-group"])
-            .arg(&root)
-            .arg(&package),
-    )?;
-    Ok(package)
-}
-
-/// Returns the name that Debian has for the architecture of this machine.
-fn debian_machine() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
+    match platform.debian_machine().zip(glibc_minor) {
+        Some((machine, minor)) => debian::pack(&contents, machine, minor, made),
+        None => Ok(()),
     }
 }
 
-/// Returns the packages of the libraries that the program needs, with their oldest suitable versions.
-fn libraries(dist: &Path, root: &Path) -> Result<String, Failure> {
-    // The tool insists on the directory of a source package.
-    let source = dist.join("shlibdeps");
-    write(&source.join("debian/control"), "Source: concord\n")?;
-    let mut command = std::process::Command::new("dpkg-shlibdeps");
-    let found = shell::output(
-        command
-            .current_dir(&source)
-            .arg("-O")
-            .arg(root.join("usr/bin/concord")),
-    );
-    shell::remove(&source)?;
-    let found = found?;
-    let list = found
-        .lines()
-        .find_map(|line| line.strip_prefix("shlibs:Depends="));
-    list.map(str::to_owned)
-        .ok_or_else(|| format!("dpkg-shlibdeps names no library: {found}"))
+/// Moves the files into the output. The lock keeps the files of a platform from being those of two runs.
+fn deliver(made: &Path, output: &Path) -> Result<(), Failure> {
+    let _lock = files::lock(&output.join(".lock"))?;
+    let names = files::names(made)?;
+    for earlier in files::names(output)? {
+        // An earlier wheel can have another tag, which pip might prefer.
+        let is_replaced = |platform| {
+            wheels::is_of_program(&earlier, platform)
+                && names.iter().any(|name| wheels::is_of_program(name, platform))
+        };
+        if !names.contains(&earlier) && Platform::ALL.into_iter().any(is_replaced) {
+            std::fs::remove_file(output.join(&earlier))
+                .map_err(|error| format!("cannot remove {earlier}: {error}"))?;
+        }
+    }
+    for name in names {
+        let to = output.join(&name);
+        std::fs::rename(made.join(&name), &to)
+            .map_err(|error| format!("cannot create {}: {error}", to.display()))?;
+        shell::say(&format!("created {}", to.display()));
+    }
+    Ok(())
 }
 
-fn control(version: &str, machine: &str, libraries: &str) -> String {
-    format!(
-        "Package: concord\nVersion: {version}\nArchitecture: {machine}\nMaintainer: The Concord developers <concord@localhost>\n\
-         Section: database\nPriority: optional\nDepends: {libraries}, adduser, ca-certificates\n\
-         Description: Strongly consistent, durable key-value store\n \
-         One process is a complete store; three or five form a Raft cluster with the same API.\n"
-    )
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Creates the user of the service, and the directory of its settings. Does not restart a running node: the nodes of a
-/// cluster are upgraded one after the other, and the operator decides when.
-const POSTINST: &str = "#!/bin/sh
-set -e
-if [ \"$1\" = configure ]; then
-    if ! getent passwd concord >/dev/null; then
-        adduser --system --group --home /var/lib/concord --no-create-home --shell /usr/sbin/nologin concord
-    fi
-    install -d -o root -g concord -m 0750 /etc/concord
-    if [ -d /run/systemd/system ]; then
-        systemctl daemon-reload || true
-    fi
-fi
-";
+    #[test]
+    fn by_default_another_platform_needs_its_standard_library() {
+        let (host, other) = (Platform::LinuxX86_64, Platform::LinuxArm64);
+        let toolchain = Staging::inside(&std::env::temp_dir()).unwrap();
+        assert_eq!(installed(host, toolchain.path()).unwrap(), [host]);
+        files::make_directory(&toolchain.path().join("lib/rustlib").join(other.rust_target())).unwrap();
+        assert_eq!(installed(host, toolchain.path()).unwrap(), [host, other]);
+    }
 
-/// Stops the node before its program is removed. An upgrade leaves it running.
-const PRERM: &str = "#!/bin/sh
-set -e
-if [ \"$1\" = remove ] && [ -d /run/systemd/system ]; then
-    systemctl disable --now concord.service || true
-fi
-";
-
-/// Keeps the data and the settings, also with `apt purge`.
-const POSTRM: &str = "#!/bin/sh
-set -e
-if [ -d /run/systemd/system ]; then
-    systemctl daemon-reload || true
-fi
-";
-
-fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
-    make_parent(to)?;
-    fs::copy(from, to)
-        .map(drop)
-        .map_err(|error| format!("cannot copy {} to {}: {error}", from.display(), to.display()))
-}
-
-pub(crate) fn write(to: &Path, text: &str) -> Result<(), Failure> {
-    make_parent(to)?;
-    fs::write(to, text).map_err(|error| format!("cannot write {}: {error}", to.display()))
-}
-
-fn make_parent(path: &Path) -> Result<(), Failure> {
-    let parent = path.parent().unwrap_or(path);
-    fs::create_dir_all(parent).map_err(|error| format!("cannot create {}: {error}", parent.display()))
-}
-
-fn executable(path: &Path) -> Result<(), Failure> {
-    use std::os::unix::fs::PermissionsExt as _;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o755))
-        .map_err(|error| format!("cannot change {}: {error}", path.display()))
+    #[test]
+    fn a_new_wheel_replaces_only_that_of_its_platform() {
+        let wheel = |tag| format!("concord_server-{VERSION}-py3-none-manylinux_2_{tag}.whl");
+        let output = Staging::inside(&std::env::temp_dir()).unwrap();
+        let made = Staging::inside(output.path()).unwrap();
+        for earlier in [wheel("34_x86_64"), wheel("28_aarch64"), wheels::package_name()] {
+            files::write(&output.path().join(earlier), "old").unwrap();
+        }
+        for new in [wheel("28_x86_64"), wheels::package_name()] {
+            files::write(&made.path().join(new), "new").unwrap();
+        }
+        deliver(made.path(), output.path()).unwrap();
+        let names = files::names(output.path()).unwrap();
+        assert_eq!(
+            names,
+            [wheels::package_name(), wheel("28_aarch64"), wheel("28_x86_64")]
+        );
+        assert_eq!(files::read(&output.path().join(&names[0])).unwrap(), "new");
+    }
 }

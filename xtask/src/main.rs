@@ -15,17 +15,21 @@ mod console;
 mod crates;
 mod deps;
 mod dist;
+mod files;
 mod fuzz;
 mod golden;
 mod packages;
+mod publish;
 mod python;
 mod release;
 mod ruff;
 mod shell;
 mod sim;
+mod site;
 mod systems;
 mod test;
 mod tidy;
+mod toolchain;
 
 use std::process::ExitCode;
 
@@ -33,6 +37,9 @@ use args::Args;
 
 /// Why a command failed, in words for the developer.
 type Failure = String;
+
+/// The version of all crates.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const HELP: &str = "\
 Developer commands of Concord. Usage: cargo xtask COMMAND
@@ -43,8 +50,9 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   test --long [CRATE]       the slow tests, most of which run many processes
   test --doc [CRATE] [FILTER]
                             the examples in the documentation and in the manual
-  test python [FILTER] [--program PATH] [--python PATH]
-                            the tests of the Python package, and without FILTER also mypy
+  test python [FILTER] [--program PATH | --wheels DIR] [--python PATH]
+                            the tests of the Python package, and without FILTER also mypy; with --wheels,
+                            only the tests, on the installed wheels of that directory
   ci [--after-tests]        every gate: the tests, then what else CI checks
   check [CRATE]             the fast half: tidy, deps, fmt, ruff, clippy
   tidy                      style rules that the compiler cannot check
@@ -60,12 +68,17 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
                             real nodes under faults: one run, or runs for that long
   fuzz [--minutes M] [--seed N] [--parser NAME]
                             generated input for each parser, for a minute of processor time or M
-  release [--program NEW] [--previous OLD] [--skip PART,...] [--only PART,...]
+  release [--program NEW] [--previous OLD] [--dist DIR] [--skip PART,...] [--only PART,...]
                             all checks for which CI has no time: docs/internals/releasing.md
   packages                  builds the packaged crates outside the checkout
-  dist [--program PATH] [--wheels DIR]
-                            a release for Linux in target/dist: an archive, a Debian package and two
-                            wheels; or only the wheels, in DIR
+  dist [--platforms NAME,... | --program PATH] [--wheels DIR]
+                            the archives, Debian packages and wheels of a release, in target/dist; or only
+                            the wheels, in DIR. Linux builds x86_64-linux and aarch64-linux, and macOS
+                            aarch64-macos. It uses XTASK_SYSTEMS_TOOLCHAIN as `systems` does
+  publish STEP [--tag TAG] [--image REGISTRY/NAME]
+                            a step of the release workflow: check, pack-image and collect upload nothing,
+                            unlike crates, image, chart and github
+  site [--test]             the manual as a site in target/site, or the tests of its scripts
   golden [--update] [--hashes]
                             the hashes of formats in documents, and golden files
   bench [CRITERION ARGS]    the criterion benches
@@ -118,11 +131,13 @@ fn run(mut args: Args) -> Result<(), Failure> {
         "check" => check::run(args),
         "tidy" => args.finish().and_then(|()| tidy::run()),
         "deps" => args.finish().and_then(|()| deps::run()),
+        "site" => site::run(args),
         "systems" => args.finish().and_then(|()| systems::run()),
         "api" => api::run(args, &ci::ALL),
         "release" => release::run(args),
         "packages" => args.finish().and_then(|()| packages::build_outside()),
         "dist" => dist::run(args),
+        "publish" => publish::run(args),
         "sim" => sim::run(args),
         "golden" => golden::run(args),
         "bench" => bench::run(args),

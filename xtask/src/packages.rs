@@ -36,6 +36,39 @@ struct Dependency {
     path: Option<PathBuf>,
 }
 
+impl Package {
+    /// Returns the crates of the workspace that the archive of this one names.
+    fn siblings(&self) -> impl Iterator<Item = &Dependency> {
+        // Cargo omits such a line from the archive.
+        let is_omitted = |used: &Dependency| used.kind.as_deref() == Some("dev") && used.req == "*";
+        self.dependencies
+            .iter()
+            .filter(move |used| used.path.is_some() && !is_omitted(used))
+    }
+}
+
+/// Returns the names of the publishable packages, each after those that it needs.
+pub(crate) fn in_order() -> Result<Vec<String>, Failure> {
+    sort(publishable()?)
+}
+
+fn sort(mut waiting: Vec<Package>) -> Result<Vec<String>, Failure> {
+    let mut sorted = Vec::new();
+    while let Some(at) = waiting
+        .iter()
+        .position(|package| package.siblings().all(|used| sorted.contains(&used.name)))
+    {
+        sorted.push(waiting.remove(at).name);
+    }
+    match waiting.first() {
+        Some(package) => Err(format!(
+            "{} needs a crate that cannot be published before it",
+            package.name
+        )),
+        None => Ok(sorted),
+    }
+}
+
 fn publishable() -> Result<Vec<Package>, Failure> {
     let json = shell::output(&mut shell::cargo(&[
         "metadata",
@@ -65,10 +98,8 @@ fn check(package: &Package, publishable: &[Package]) -> Vec<String> {
             findings.push(format!("{name} needs a symbolic link to {licence}"));
         }
     }
-    for used in package.dependencies.iter().filter(|used| used.path.is_some()) {
-        // Cargo omits such a line from the archive.
-        let is_omitted = used.kind.as_deref() == Some("dev") && used.req == "*";
-        if !is_omitted && !publishable.iter().any(|other| other.name == used.name) {
+    for used in package.siblings() {
+        if !publishable.iter().any(|other| other.name == used.name) {
             findings.push(format!("{name} depends on {}, which is not published", used.name));
         }
     }
@@ -198,6 +229,26 @@ mod tests {
             });
             assert_eq!(check(&one, &[]).len(), count);
         }
+    }
+
+    #[test]
+    fn each_crate_is_published_after_those_that_it_needs() {
+        let order = in_order().unwrap();
+        let position = |name: &String| order.iter().position(|other| other == name).unwrap();
+        for package in publishable().unwrap() {
+            assert!(
+                package
+                    .siblings()
+                    .all(|used| position(&used.name) < position(&package.name))
+            );
+        }
+        let mut without_core = publishable().unwrap();
+        without_core.retain(|package| package.name != "concord-core");
+        assert!(
+            sort(without_core)
+                .unwrap_err()
+                .contains("cannot be published before")
+        );
     }
 
     #[test]

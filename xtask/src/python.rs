@@ -1,12 +1,12 @@
-//! The tests, the benchmark and the wheels of the Python package. Their tools are in virtual environments in the build directory.
+//! The tests and the benchmark of the Python package. Their tools are in virtual environments in the build directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::args::Args;
-use crate::dist::write;
-use crate::{Failure, cluster, shell};
+use crate::files::{self, Staging, write};
+use crate::{Failure, VERSION, cluster, shell};
 
 /// The interpreter, unless `--python` names another one.
 const PYTHON: &str = "python3";
@@ -15,10 +15,46 @@ const PYTHON: &str = "python3";
 pub(crate) fn command(mut args: Args, shows_output: bool) -> Result<(), Failure> {
     let program = args.file("--program")?;
     let python = args.file("--python")?;
+    let wheels = args.directory("--wheels")?;
     let filter = args.word();
     args.finish()?;
     let python = python.as_deref().unwrap_or(Path::new(PYTHON));
-    test_with(python, program, filter.as_deref(), shows_output)
+    match (program, wheels) {
+        (Some(_), Some(_)) => Err("use either --program or --wheels".to_owned()),
+        (None, Some(wheels)) => test_wheels(python, &wheels, filter.as_deref(), shows_output),
+        (program, None) => test_with(python, program, filter.as_deref(), shows_output),
+    }
+}
+
+/// Runs the tests in a new environment, on the two wheels that pip chooses for this machine.
+fn test_wheels(
+    python: &Path,
+    wheels: &Path,
+    filter: Option<&str>,
+    shows_output: bool,
+) -> Result<(), Failure> {
+    let environment = Staging::inside(&shell::root().join(shell::target()))?;
+    let tools = create(python, environment.path(), &requirements("test"))?;
+    let pip = |name: &str| {
+        let mut pip = module(&tools, "pip");
+        pip.args([
+            "install",
+            "--disable-pip-version-check",
+            "--no-index",
+            "--find-links",
+        ])
+        .arg(wheels);
+        pip.arg(format!("{name}=={VERSION}"));
+        pip
+    };
+    shell::run(&mut pip("concord-kv"))?;
+    // Some tests hide the program. The package would still find it through a wheel on `sys.path`.
+    let apart = environment.path().join("program");
+    shell::run(pip("concord-server").arg("--target").arg(&apart))?;
+    link(&apart.join("bin/concord"), &tools)?;
+    let mut pytest = pytest(&tools, filter, shows_output);
+    // Otherwise the tests would import the package from the checkout.
+    shell::run(pytest.arg("--override-ini=pythonpath=").env_remove("PYTHONPATH"))
 }
 
 /// Runs the tests with this program, or with the debug build. Without a filter, it also checks the types.
@@ -39,7 +75,16 @@ fn test_with(
     let tools = install(python, "test")?;
     let program = program.map_or_else(|| cluster::build(false), Ok)?;
     link(&program, &tools)?;
-    let mut pytest = module(&tools, "pytest");
+    shell::run(&mut pytest(&tools, filter, shows_output))?;
+    // The requirements leave it out for Python 3.10, which lacks the types of Django.
+    if filter.is_some() || !tools.join("mypy").exists() {
+        return Ok(());
+    }
+    shell::run(module(&tools, "mypy").arg("--strict"))
+}
+
+fn pytest(tools: &Path, filter: Option<&str>, shows_output: bool) -> Command {
+    let mut pytest = module(tools, "pytest");
     // Many tests start an interpreter, which would compile all its imports again.
     pytest.env_remove("PYTHONDONTWRITEBYTECODE");
     // Most tests wait, for example for the end of a lease.
@@ -51,15 +96,8 @@ fn test_with(
             "--numprocesses=3"
         },
     ]);
-    if let Some(filter) = filter {
-        return shell::run(pytest.args(["-k", filter]));
-    }
-    shell::run(&mut pytest)?;
-    // The requirements leave it out for Python 3.10, which lacks the types of Django.
-    if !tools.join("mypy").exists() {
-        return Ok(());
-    }
-    shell::run(module(&tools, "mypy").arg("--strict"))
+    pytest.args(filter.into_iter().flat_map(|filter| ["-k", filter]));
+    pytest
 }
 
 /// Returns the command of the benchmark, with this program or with a release build.
@@ -85,64 +123,15 @@ fn link(program: &Path, tools: &Path) -> Result<(), Failure> {
     )
 }
 
-/// Writes the wheels of the package and of this program into a directory. It compiles nothing, so the wheel has the same
-/// program as the archive.
-pub(crate) fn wheels(program: &Path, dist: &Path) -> Result<(), Failure> {
-    let tools = install(Path::new(PYTHON), "dist")?;
-    let mut pip = module(&tools, "pip");
-    pip.args([
-        "wheel",
-        "--quiet",
-        "--disable-pip-version-check",
-        "--no-deps",
-        "--no-build-isolation",
-    ]);
-    shell::run(pip.arg("--wheel-dir").arg(dist).arg("."))?;
-
-    let name = concat!("concord_server-", env!("CARGO_PKG_VERSION"));
-    let staged = tools.with_file_name("staged");
-    shell::remove(&staged)?;
-    let script = staged.join(format!("{name}.data/scripts/concord"));
-    shell::run(Command::new("install").arg("-D").arg(program).arg(script))?;
-    // The same metadata as in an installation from the source.
-    let mut maturin = Command::new(tools.join("maturin"));
-    maturin.current_dir(shell::root().join("crates/concord-server"));
-    shell::run(
-        maturin
-            .args(["pep517", "write-dist-info", "--metadata-directory"])
-            .arg(&staged),
-    )?;
-    let versions = shell::output(Command::new("readelf").arg("--version-info").arg(program))?;
-    write(
-        &staged.join(format!("{name}.dist-info/WHEEL")),
-        &wheel_file(&versions)?,
-    )?;
-    shell::run(
-        module(&tools, "wheel")
-            .args(["pack", "--dest-dir"])
-            .arg(dist)
-            .arg(&staged),
-    )?;
-    shell::remove(&staged)
-}
-
-/// Returns the description of a wheel that pip refuses if the C library lacks one of these versions of symbols.
-fn wheel_file(versions: &str) -> Result<String, Failure> {
-    let minor =
-        |word: &str| -> Option<u32> { word.strip_prefix("GLIBC_2.")?.split('.').next()?.parse().ok() };
-    let newest = versions.split_whitespace().filter_map(minor).max();
-    let newest = newest.ok_or_else(|| "the wheel needs a program that uses glibc".to_owned())?;
-    let platform = format!("manylinux_2_{newest}_{}", std::env::consts::ARCH);
-    Ok(format!(
-        "Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\nTag: py3-none-{platform}\n"
-    ))
+/// Returns the directory of the programs that `python/requirements-NAME.txt` lists.
+pub(crate) fn tools(name: &str) -> Result<PathBuf, Failure> {
+    install(Path::new(PYTHON), name)
 }
 
 /// Installs the requirements of this name unless they are unchanged, and returns the directory of their programs.
 fn install(python: &Path, name: &str) -> Result<PathBuf, Failure> {
-    let list = shell::root().join(format!("python/requirements-{name}.txt"));
-    let wanted =
-        fs::read_to_string(&list).map_err(|error| format!("cannot read {}: {error}", list.display()))?;
+    let list = requirements(name);
+    let wanted = files::read(&list)?;
     let version = shell::output(Command::new(python).arg("--version"))?;
     let version = version.trim().trim_start_matches("Python ");
     let environment = shell::root()
@@ -150,15 +139,28 @@ fn install(python: &Path, name: &str) -> Result<PathBuf, Failure> {
         .join(format!("python-{version}-{name}"));
     let tools = environment.join("bin");
     let installed = environment.join("installed.txt");
+    let _lock = files::lock(&environment.with_added_extension("lock"))?;
     // The link dangles if its interpreter is gone.
     if tools.join("python").exists() && fs::read_to_string(&installed).is_ok_and(|found| found == wanted) {
         return Ok(tools);
     }
+    create(python, &environment, &list)?;
+    write(&installed, &wanted)?;
+    Ok(tools)
+}
+
+fn requirements(name: &str) -> PathBuf {
+    shell::root().join(format!("python/requirements-{name}.txt"))
+}
+
+/// Makes a virtual environment with the requirements in `list`, and returns the directory of their programs.
+fn create(python: &Path, environment: &Path, list: &Path) -> Result<PathBuf, Failure> {
     shell::run(
         Command::new(python)
             .args(["-m", "venv", "--clear"])
-            .arg(&environment),
+            .arg(environment),
     )?;
+    let tools = environment.join("bin");
     let mut pip = module(&tools, "pip");
     pip.args([
         "install",
@@ -167,11 +169,11 @@ fn install(python: &Path, name: &str) -> Result<PathBuf, Failure> {
         "--no-compile",
     ]);
     shell::run(pip.arg("--requirement").arg(list))?;
-    write(&installed, &wanted)?;
     Ok(tools)
 }
 
-fn module(tools: &Path, name: &str) -> Command {
+/// Returns a command that runs a module of these tools in the directory of the package.
+pub(crate) fn module(tools: &Path, name: &str) -> Command {
     let mut command = Command::new(tools.join("python"));
     command
         .args(["-m", name])
@@ -181,22 +183,9 @@ fn module(tools: &Path, name: &str) -> Command {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     #[test]
     fn the_package_has_the_version_of_the_workspace() {
         let line = concat!("\nversion = \"", env!("CARGO_PKG_VERSION"), "\"\n");
         assert!(include_str!("../../python/pyproject.toml").contains(line));
-    }
-
-    #[test]
-    fn the_wheel_names_the_c_library_that_it_needs() {
-        let versions = "Name: GLIBC_2.4  Flags: none\nName: GLIBC_2.34  Flags: none\nName: GLIBC_2.2.5";
-        assert!(
-            wheel_file(versions)
-                .unwrap()
-                .contains("Tag: py3-none-manylinux_2_34_")
-        );
-        assert!(wheel_file("No version information found in this file.").is_err());
     }
 }

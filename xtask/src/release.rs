@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use self::parts::{PARTS, Part};
 use crate::args::Args;
-use crate::{Failure, cluster, shell};
+use crate::{Failure, cluster, dist, shell};
 
 /// The `release` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
@@ -20,6 +20,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         xtask: std::env::current_exe().map_err(|error| format!("cannot find xtask: {error}"))?,
         new: given(args.file("--program")?),
         old: given(args.file("--previous")?),
+        dist: given(args.directory("--dist")?),
     };
     let only: Option<String> = args.value("--only")?;
     let skip: Option<String> = args.value("--skip")?;
@@ -100,6 +101,8 @@ struct Programs {
     xtask: PathBuf,
     new: Program,
     old: Program,
+    /// The directory with the files of `dist`.
+    dist: Program,
 }
 
 impl Programs {
@@ -120,10 +123,15 @@ impl Programs {
         shell::run(command.current_dir(shell::root()))
     }
 
+    fn build_dist(&self) -> Result<PathBuf, Failure> {
+        shell::run(concord_launch::isolated(&self.xtask).arg("dist")).map(|()| dist::directory())
+    }
+
     fn resolve(&self, word: &str) -> Result<PathBuf, Failure> {
         match word {
             "NEW" => self.new.get_or_init(|| cluster::build(true)).clone(),
             "OLD" => self.old.get_or_init(previous::build).clone(),
+            "DIST" => self.dist.get_or_init(|| self.build_dist()).clone(),
             "ETCD_DIRECTORY" => directory_of("etcd").ok_or_else(|| "the PATH has no etcd".to_owned()),
             other => Ok(other.into()),
         }

@@ -1,5 +1,6 @@
 //! Runs other programs, and prints their command lines.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -36,8 +37,15 @@ pub(crate) fn target() -> PathBuf {
 
 /// Returns a command for the cargo that runs this program.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(arguments).current_dir(root());
+    let mut command = as_cargo(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.args(arguments);
+    command
+}
+
+/// Returns a command for another cargo, or for a program that runs cargo.
+pub(crate) fn as_cargo(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(root());
     // With the variables of the `cargo run` that started this program, cargo would see a changed environment and
     // build again.
     for (name, _) in std::env::vars_os() {
@@ -83,6 +91,12 @@ pub(crate) fn output(command: &mut Command) -> Result<String, Failure> {
         ));
     }
     String::from_utf8(output.stdout).map_err(|_| format!("`{line}` printed something that is not text"))
+}
+
+/// Does the same, and prints the command line first.
+pub(crate) fn output_shown(command: &mut Command) -> Result<String, Failure> {
+    say(&format!("$ {}", describe(command)));
+    output(command)
 }
 
 /// Removes a directory with its contents, if it exists.

@@ -2,10 +2,10 @@
 //!
 //! It links and runs nothing, and leaves out the parts in C. So it needs no compiler or SDK of those systems.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use crate::{Failure, shell};
+use crate::{Failure, shell, toolchain};
 
 const TARGETS: [&str; 3] = [
     "x86_64-pc-windows-msvc",
@@ -13,18 +13,12 @@ const TARGETS: [&str; 3] = [
     "aarch64-unknown-linux-gnu",
 ];
 
-/// Names the directory of a toolchain to use instead of the current one.
-const TOOLCHAIN: &str = "XTASK_SYSTEMS_TOOLCHAIN";
-
 /// The packages whose build scripts compile C.
 const WITH_C: [&str; 3] = ["libmimalloc-sys", "ring", "zstd-sys"];
 
 /// Checks every target. Fails at once if the toolchain lacks one.
 pub(crate) fn run() -> Result<(), Failure> {
-    let toolchain = match std::env::var_os(TOOLCHAIN) {
-        Some(named) => std::path::absolute(named).map_err(|error| format!("{TOOLCHAIN}: {error}"))?,
-        None => PathBuf::from(shell::output(Command::new("rustc").args(["--print", "sysroot"]))?.trim()),
-    };
+    let toolchain = toolchain::find()?;
     let libraries = c_libraries()?;
     let checks = TARGETS.map(|target| check(&toolchain, target, &libraries));
     let mut checks = checks.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -54,10 +48,10 @@ fn check(toolchain: &Path, target: &str, libraries: &[String]) -> Result<Command
     command
         .args(["check", "--locked", "--target", target])
         .current_dir(shell::root())
-        .env("RUSTC", toolchain.join("bin/rustc"))
         .env("CARGO_TARGET_DIR", shell::target().join("systems"))
         // For `-Zbuild-std`. It is set for all targets, because a change would compile the macros again.
         .env("RUSTC_BOOTSTRAP", "1");
+    toolchain::select(&mut command, toolchain);
     for library in libraries {
         // With such a setting, Cargo does not run the build script.
         command.args([
@@ -65,14 +59,7 @@ fn check(toolchain: &Path, target: &str, libraries: &[String]) -> Result<Command
             &format!("target.{target}.{library}.rustc-link-lib=[]"),
         ]);
     }
-    let has = |part: &str| toolchain.join("lib/rustlib").join(part).is_dir();
-    if !has(target) {
-        if !has("src") {
-            return Err(format!(
-                "{} has neither the standard library for {target} nor its source: run `rustup target add {target}`, or set {TOOLCHAIN}",
-                toolchain.display()
-            ));
-        }
+    if toolchain::must_build_std(toolchain, target)? {
         command.arg("-Zbuild-std");
     }
     Ok(command)

@@ -8,7 +8,7 @@ voters: ""
 # Listens on IPv6 and IPv4. Pods without an IPv4 address need it.
 ipv6: false
 
-# Build the image with deploy/docker/Dockerfile, and push it where the cluster can pull it.
+# With the chart of a checkout, build the image with deploy/docker/Dockerfile, and push it where the cluster can pull it.
 image:
   repository: concord
   # If empty, the version of the chart.

@@ -3,8 +3,8 @@
 /// One command, which runs in the root of the checkout.
 pub(super) struct Part {
     pub(super) name: &'static str,
-    /// `NEW` and `OLD` stand for the programs of this release and the previous one, and `ETCD_DIRECTORY` for the
-    /// directory of `etcd`.
+    /// `NEW` and `OLD` stand for the programs of this release and the previous one, `DIST` for the directory with
+    /// the files of `dist`, and `ETCD_DIRECTORY` for the directory of `etcd`.
     pub(super) line: &'static str,
     /// The programs that must be on the `PATH`, separated by spaces.
     pub(super) tools: &'static str,
@@ -21,6 +21,8 @@ pub(super) const PARTS: &[Part] = &[
         "promtool test rules system-tests/concord.test.yml",
         "promtool",
     ),
+    part("actionlint", "actionlint", "actionlint shellcheck"),
+    part("zizmor", "zizmor --offline --strict-collection .github", "zizmor"),
     part("console", "xtask console --program NEW", ""),
     part("wheels", "system-tests/python/run NEW install", "python3"),
     part(
@@ -106,6 +108,26 @@ pub(super) const PARTS: &[Part] = &[
         "protoc",
     ),
     part("python-kills", "system-tests/python/run NEW kills", "python3"),
+    part(
+        "dist-files",
+        "system-tests/dist_test.py DIST files",
+        "python3 dpkg-deb",
+    ),
+    part(
+        "first-job",
+        "system-tests/dist_test.py DIST first-job",
+        "python3 bwrap",
+    ),
+    part(
+        "old-glibc",
+        "system-tests/dist_test.py DIST old-glibc",
+        "python3 micromamba bwrap",
+    ),
+    part(
+        "arm64",
+        "system-tests/dist_test.py DIST arm64",
+        "python3 micromamba unshare qemu-aarch64",
+    ),
     part("systems", "xtask systems", ""),
     part(
         "image",

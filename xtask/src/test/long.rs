@@ -19,6 +19,7 @@ pub(super) const TESTS: &[&str] = &[
     "cli::reference::",
     "cli::restores::",
     "cli::saved_files::",
+    "cli::starts::the_start_with_rust_books_its_order_once_after_the_kill",
     "cli::tenants::",
     "cli::tls::",
     "cluster::chaos::",

@@ -1,0 +1,161 @@
+//! `publish`: the steps of the release workflow. `docs/internals/releasing.md` has their order.
+//!
+//! Each step that uploads checks the tag first, and skips what an earlier attempt has published. The caller logs in to the
+//! registries. PyPI and the site have no step here, because the actions of their hosts upload them.
+
+mod assets;
+mod chart;
+mod crates;
+#[cfg(test)]
+mod fake;
+mod github;
+mod image;
+mod version;
+
+use std::process::Command;
+
+use self::image::Image;
+use crate::args::Args;
+use crate::{Failure, dist, packages, shell};
+
+/// Runs a command that reaches a registry, and returns what it printed. Tests put a fake in its stead.
+type Remote<'a> = &'a mut dyn FnMut(&mut Command) -> Result<String, Failure>;
+
+const STEPS: [&str; 7] = [
+    "check",
+    "pack-image",
+    "collect",
+    "crates",
+    "image",
+    "chart",
+    "github",
+];
+
+/// The `publish` command.
+pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
+    let step = args
+        .subcommand(&STEPS)
+        .ok_or_else(|| format!("name one of the steps {}", STEPS.join(", ")))?;
+    let tag: Option<String> = args.value("--tag")?;
+    let image: Option<Image> = args.value("--image")?;
+    args.finish()?;
+    let image = || {
+        image
+            .as_ref()
+            .ok_or_else(|| format!("`{step}` needs --image REGISTRY/NAME"))
+    };
+    let release = || {
+        version::check(
+            tag.as_deref().ok_or_else(|| format!("`{step}` needs --tag"))?,
+            &shell::root(),
+        )
+    };
+    let (files, images) = (dist::directory(), dist::directory().with_file_name("images"));
+    let remote = &mut shell::output_shown;
+    match step.as_str() {
+        "check" => release().map(drop),
+        "pack-image" => image::pack(&files, &images),
+        "collect" => chart::pack(image()?, &files).and_then(|()| assets::seal(&files)),
+        "crates" => crates::publish(
+            release().and_then(|_| packages::in_order())?,
+            remote,
+            &mut crates::wait,
+        ),
+        "image" => release().and_then(|_| image::publish(image()?, &images, remote)),
+        "chart" => release().and_then(|_| chart::publish(image()?, &files, remote)),
+        "github" => github::publish(&release()?, &files, remote),
+        other => unreachable!("the step {other} has no code"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WORKFLOW: &str = include_str!("../../.github/workflows/release.yml");
+
+    /// Returns the name and the text of each job.
+    fn jobs() -> Vec<(&'static str, &'static str)> {
+        let jobs = WORKFLOW.split_once("\njobs:\n").unwrap().1.split("\n\n");
+        jobs.map(|text| {
+            (
+                text.lines()
+                    .find_map(|line| line.trim().strip_suffix(':'))
+                    .unwrap(),
+                text,
+            )
+        })
+        .collect()
+    }
+
+    #[test]
+    fn no_step_uploads_without_the_tag_of_this_version() {
+        for step in ["check", "crates", "image", "chart", "github"] {
+            assert!(
+                run(Args::of(&[step])).unwrap_err().contains("needs --tag"),
+                "{step}"
+            );
+        }
+        assert!(
+            run(Args::of(&["check", "--tag", "v0.0.1"]))
+                .unwrap_err()
+                .contains("the tag must be")
+        );
+        assert!(
+            run(Args::of(&["all"]))
+                .unwrap_err()
+                .contains("name one of the steps")
+        );
+    }
+
+    #[test]
+    fn each_job_that_can_publish_is_off_by_default_and_waits_for_all_others() {
+        let (publishing, checking): (Vec<_>, Vec<_>) =
+            jobs().into_iter().partition(|(_, text)| text.contains(": write"));
+        let needs = |text: &'static str| text.lines().find(|line| line.contains("needs:")).unwrap();
+        assert_eq!(publishing.len(), 6);
+        for (name, text) in publishing {
+            let condition = format!(
+                "if: github.ref_type == 'tag' && vars.PUBLISH_{} == 'true'\n",
+                name.to_uppercase()
+            );
+            assert!(
+                text.contains(&condition) && needs(text).contains("collect"),
+                "{name}"
+            );
+        }
+        let ((last, collect), others) = checking.split_last().unwrap();
+        assert_eq!(*last, "collect");
+        for (name, _) in others {
+            assert!(needs(collect).contains(name), "{name}");
+        }
+        for bypass in ["continue-on-error", "always()", "cancelled()", "failure()"] {
+            assert!(!WORKFLOW.contains(bypass), "{bypass}");
+        }
+    }
+
+    #[test]
+    fn the_workflow_has_every_step_and_platform_and_the_manual_every_job() {
+        for step in STEPS {
+            assert!(
+                WORKFLOW.contains(&format!("cargo xtask publish {step}")),
+                "{step}"
+            );
+        }
+        for platform in dist::Platform::ALL {
+            assert!(WORKFLOW.contains(&format!("platform: {}", platform.name())));
+        }
+        for (name, _) in jobs() {
+            assert!(
+                include_str!("../../docs/internals/releasing.md").contains(&format!("`{name}`")),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_workflows_use_the_oldest_supported_rust() {
+        let line = concat!("RUSTUP_TOOLCHAIN: \"", env!("CARGO_PKG_RUST_VERSION"), "\"");
+        assert!(WORKFLOW.contains(line) && include_str!("../../.github/workflows/test.yml").contains(line));
+    }
+}
