@@ -3,6 +3,7 @@
 mod descendants;
 mod group;
 mod guard;
+mod helper;
 mod job;
 mod pause;
 

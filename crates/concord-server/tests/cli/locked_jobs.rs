@@ -3,9 +3,11 @@
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, geteuid, getsid, kill_process, kill_process_group};
@@ -144,6 +146,51 @@ async fn the_whole_job_stops_and_continues_with_the_holder() {
         held.end_input();
         assert_eq!(held.exit_code().await, Some(0), "{starter}");
     }
+}
+
+/// A helper process that stops before it has loaded its program would keep the holder from stopping.
+#[tokio::test]
+async fn the_holder_stops_while_it_starts_a_helper_process() {
+    let cluster = Cluster::start(1).await;
+    let endpoint = cluster.nodes[0].http.to_string();
+    // The guard is the first child, and the idle shell is the second.
+    let cases = [Signal::TSTP, Signal::TTIN, Signal::TTOU].map(|signal| [(signal, 1), (signal, 2)]);
+    for (signal, count) in cases.concat().repeat(3) {
+        let mut holder = concord_launch::isolated("env")
+            .arg("--default-signal")
+            .arg(concord().get_program())
+            .args(["lock", "job", "--ttl", "1h", "--", "cat"])
+            .env("CONCORD_CONTEXTS", "")
+            .env("CONCORD_ENDPOINTS", &endpoint)
+            .stdin(Stdio::piped())
+            // The system drops these signals for a group in a session of its own.
+            .process_group(0)
+            .spawn()
+            .unwrap();
+        let (id, group) = (holder.id(), Pid::from_child(&holder));
+        let read = |name| std::fs::read_to_string(format!("/proc/{id}/task/{id}/{name}")).unwrap();
+        // The moment is shorter than a pause. If the loop misses it, the signal comes later.
+        let deadline = Instant::now() + Duration::from_secs(2);
+        while read("children").split_whitespace().count() < count && Instant::now() < deadline {}
+        kill_process_group(group, signal).unwrap();
+        let is_stopped = async || read("stat").contains(") T ").then_some(());
+        eventually(
+            &format!("{signal:?} stops the holder at child {count}"),
+            is_stopped,
+        )
+        .await;
+        kill_process_group(group, Signal::CONT).unwrap();
+        holder.stdin = None;
+        let status = eventually("the holder exits", async || holder.try_wait().unwrap()).await;
+        assert!(status.success(), "{signal:?}, {count}: {status}");
+    }
+}
+
+#[tokio::test]
+async fn a_job_starts_with_no_blocked_signal() {
+    let cluster = Cluster::start(1).await;
+    let words = ["lock", "job", "--", "grep", "SigBlk", "/proc/self/status"];
+    assert_eq!(ok(&cluster.nodes[0], &words), "SigBlk:\t0000000000000000\n");
 }
 
 #[tokio::test]

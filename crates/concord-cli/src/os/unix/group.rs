@@ -14,6 +14,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::helper;
 use crate::os::Signal;
 
 /// Prints the number of each request to end, and an empty line for each line of input. A signal can make `read` fail.
@@ -50,13 +51,14 @@ impl GroupSignals {
         let (ours, theirs) = net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let lines = BufReader::new(UnixStream::from_std(ours)?).lines();
-        let shell = Command::new("/bin/sh")
-            .args(["-c", SCRIPT, "job-signals"])
-            .env_clear()
-            .stdin(OwnedFd::from(theirs.try_clone()?))
-            .stdout(OwnedFd::from(theirs))
-            .stderr(Stdio::null())
-            .spawn()?;
+        let shell = helper::spawn(
+            Command::new("/bin/sh")
+                .args(["-c", SCRIPT, "job-signals"])
+                .env_clear()
+                .stdin(OwnedFd::from(theirs.try_clone()?))
+                .stdout(OwnedFd::from(theirs))
+                .stderr(Stdio::null()),
+        )?;
         let mut signals = Self {
             shell,
             lines,

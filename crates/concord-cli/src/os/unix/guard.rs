@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use super::descendants::Descendants;
 use super::job::{Job, started_by};
-use super::{Signals, pause, system_signal};
+use super::{Signals, helper, pause, system_signal};
 use crate::os::Outcome;
 
 /// The name of the process. It lacks the word `concord`, so that a kill by that name spares the guard.
@@ -88,7 +88,7 @@ impl Guard {
         // This path also works after an upgrade has replaced the program.
         let mut launcher = Command::new("/proc/self/exe");
         launcher.arg0(NAME).arg(socket);
-        let mut process = started_by(launcher, command).spawn()?;
+        let mut process = helper::spawn(&mut started_by(launcher, command))?;
         let pid = Pid::from_child(&process);
         let connected = timeout(START_TIMEOUT, async {
             while process.try_wait()?.is_none() {
@@ -157,6 +157,7 @@ pub(crate) fn run_if_guard() -> Option<ExitCode> {
 }
 
 async fn serve(socket: &OsStr, command: Command) -> io::Result<()> {
+    helper::allow_stops()?;
     let stream = net::UnixStream::connect_addr(&address(socket)?)?;
     stream.set_nonblocking(true)?;
     let stream = UnixStream::from_std(stream)?;
