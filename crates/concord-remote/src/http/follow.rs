@@ -86,14 +86,14 @@ impl Follow {
     pub async fn next(&mut self) -> Result<Event, ClientError> {
         let deadline = Instant::now() + self.client.timeout;
         let mut lost_at: Option<Instant> = None;
-        let mut pause = PAUSE_FIRST;
+        let (mut pause, mut previous) = (PAUSE_FIRST, None);
         loop {
             let Some(connection) = &mut self.connection else {
                 // After a broken stream, a node may take a while until it serves requests again. If the first attempt
                 // reaches no node, the error is returned immediately, as for any other request.
                 let until = lost_at.map_or(deadline, |at| at + self.client.timeout);
                 let is_first = lost_at.is_none() && self.last_id.is_none();
-                self.connection = Some(self.connect(until, is_first).await?);
+                self.connection = Some(self.connect(until, is_first, previous.take()).await?);
                 continue;
             };
             let error = match connection.event().await {
@@ -126,12 +126,19 @@ impl Follow {
             if Instant::now() + pause >= lost_at + self.client.timeout {
                 return Err(error);
             }
+            previous = Some(error);
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE_LAST);
         }
     }
 
-    async fn connect(&mut self, until: Instant, is_first: bool) -> Result<Connection, ClientError> {
+    /// `previous` is the error of the round before. The deadline can cut off the last round, which then has no answer.
+    async fn connect(
+        &mut self,
+        until: Instant,
+        is_first: bool,
+        mut previous: Option<ClientError>,
+    ) -> Result<Connection, ClientError> {
         self.request.check_path()?;
         let mut pause = PAUSE_FIRST;
         loop {
@@ -141,18 +148,16 @@ impl Follow {
                     Ok(connection) => return Ok(connection),
                     Err(error) if error.is_safe_elsewhere() => {
                         self.place = self.place.wrapping_add(1);
-                        failure = Some(match failure {
-                            Some(earlier) => earlier.and(error),
-                            None => error,
-                        });
+                        failure = Some(combined(failure, error));
                     }
                     Err(error) => return Err(error),
                 }
             }
-            if let Some(error) = failure
-                && (is_first || Instant::now() + pause >= until)
-            {
-                return Err(error);
+            match failure {
+                Some(error) if is_first || Instant::now() + pause >= until => {
+                    return Err(combined(previous, error));
+                }
+                _ => previous = failure,
             }
             // All nodes have failed. They need time to restart or to elect a leader.
             tokio::time::sleep(pause).await;
@@ -189,6 +194,13 @@ impl Follow {
             searched: 0,
             silence_max: self.silence_max,
         })
+    }
+}
+
+fn combined(earlier: Option<ClientError>, later: ClientError) -> ClientError {
+    match earlier {
+        Some(earlier) => earlier.and(later),
+        None => later,
     }
 }
 
