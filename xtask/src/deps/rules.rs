@@ -183,7 +183,7 @@ const OURS: [(&str, &[&str]); 27] = [
 ];
 
 /// Further workspace crates that only the tests of a crate may use.
-const FOR_TESTS: [(&str, &[&str]); 8] = [
+const FOR_TESTS: [(&str, &[&str]); 9] = [
     ("concord-node", &["concord-kv"]),
     ("concord-handle", &["concord-kv"]),
     (
@@ -193,7 +193,8 @@ const FOR_TESTS: [(&str, &[&str]); 8] = [
     ("concord-core", &["concord-checks"]),
     ("concord-query", &["concord-checks"]),
     ("concord-raft", &["concord-checks"]),
-    ("concord-net", &["concord-checks"]),
+    ("concord-net", &["concord-checks", "concord-launch"]),
+    ("concord-remote", &["concord-launch"]),
     (
         "concord-server",
         &[

@@ -234,7 +234,7 @@ async fn a_member_without_an_address_is_not_blamed_on_dns() {
 
 #[tokio::test]
 async fn call_to_a_closed_port_is_unreachable() {
-    let peer = support::closed_port().await;
+    let peer = support::closed_port();
     let error = transport(1, 1)
         .call(&peer, Lane::Control, Bytes::from("x"), PATIENCE)
         .await
@@ -254,7 +254,7 @@ async fn call_to_a_closed_port_is_unreachable() {
 /// The transport dials a peer less often than callers repeat their calls.
 #[tokio::test]
 async fn failed_dials_are_spaced_out() {
-    let (transport, peer) = (transport(1, 1), support::closed_port().await);
+    let (transport, peer) = (transport(1, 1), support::closed_port());
     let began = std::time::Instant::now();
     let mut calls = 0;
     while began.elapsed() < Duration::from_millis(400) {
@@ -498,7 +498,7 @@ async fn only_a_port_that_refuses_connections_shows_that_its_process_has_ended()
     let node = Node::start(2).await;
     let transport = transport(1, 1);
     assert!(!transport.is_gone(&node.peer()).await);
-    assert!(transport.is_gone(&support::closed_port().await).await);
+    assert!(transport.is_gone(&support::closed_port()).await);
     let unknown = PeerAddress {
         node_id: None,
         address: "no such name:1".to_owned(),

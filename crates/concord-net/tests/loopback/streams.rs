@@ -225,7 +225,7 @@ async fn message_over_the_limit_ends_its_stream() {
 #[tokio::test]
 async fn stream_to_a_closed_port_is_unreachable() {
     let error = transport(1, 1)
-        .open(&support::closed_port().await, Lane::Forward)
+        .open(&support::closed_port(), Lane::Forward)
         .await
         .unwrap_err();
     assert!(matches!(error, TransportError::Unreachable { .. }), "{error:?}");

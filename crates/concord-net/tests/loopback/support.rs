@@ -227,11 +227,10 @@ impl Node {
 }
 
 /// Returns an address without a listener.
-pub(crate) async fn closed_port() -> PeerAddress {
-    let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+pub(crate) fn closed_port() -> PeerAddress {
     PeerAddress {
         node_id: None,
-        address: socket.local_addr().unwrap().to_string(),
+        address: concord_launch::free_address().unwrap().to_string(),
     }
 }
 

@@ -124,12 +124,8 @@ const GATEWAY: Text = ("504 Gateway Timeout", "<html>");
 const PAGE: Text = ("200 OK", "<h1>It works</h1>");
 
 /// Returns an address without a listener.
-async fn unused_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0")
-        .await
-        .unwrap()
-        .local_addr()
-        .unwrap()
+fn unused_address() -> SocketAddr {
+    concord_launch::free_address().unwrap()
 }
 
 fn client(addresses: &[SocketAddr], timeout: Duration) -> Client {
@@ -147,7 +143,7 @@ const SHORT: Duration = Duration::from_millis(400);
 async fn the_next_node_is_asked_when_nothing_was_written() {
     for request in [Request::put("/x"), Request::put("/x").idempotent(None)] {
         let (away, waiting, good) = (
-            unused_address().await,
+            unused_address(),
             fake_of_writes(&[Step::Answer(NOT_READY)]).await,
             fake_of_writes(&[Step::Answer(OK)]).await,
         );
@@ -217,7 +213,7 @@ async fn what_cannot_be_sent_twice_goes_to_a_node_that_answers() {
             .iter()
             .any(|head| head.starts_with("POST"))
     );
-    let none = client(&[silent.address, unused_address().await], SHORT);
+    let none = client(&[silent.address, unused_address()], SHORT);
     assert_eq!(
         code_of(&none, Request::post("/x")).await,
         "unreachable",
@@ -256,7 +252,7 @@ async fn an_open_outcome_stays_open_whatever_others_say_who_do_not_know() {
         fake(&[Step::Vanish]).await,
         fake(&[Step::Answer(NOT_READY)]).await,
     );
-    for others in [vec![unused_address().await], vec![waiting.address], vec![]] {
+    for others in [vec![unused_address()], vec![waiting.address], vec![]] {
         let addresses: Vec<_> = [gone.address].into_iter().chain(others).collect();
         let client = client(&addresses, SHORT);
         let code = code_of(&client, Request::put("/x").idempotent(None)).await;
@@ -281,29 +277,40 @@ async fn a_refusal_does_not_decide_an_attempt_elsewhere() {
         assert_eq!(code_of(&client, write).await, "outcome_unknown");
     }
     let refusing = fake(&[Step::Answer(RATE_LIMITED)]).await;
-    let client = client(&[refusing.address, unused_address().await], PATIENT);
+    let client = client(&[refusing.address, unused_address()], PATIENT);
     let write = Request::put("/x").idempotent(None);
     assert_eq!(code_of(&client, write).await, "rate_limited");
     assert_eq!(refusing.requests(), 1);
 }
 
-/// A node without its cluster accepts a client that reconnects, and then ends the stream.
+/// A node without its cluster accepts a client that reconnects, and then ends the stream. Its reason is also reported if
+/// the timeout cuts off the last attempt.
 #[tokio::test]
 async fn a_stream_without_events_is_given_up_after_the_timeout() {
-    let node = fake(&[Step::Answer(EVENT), Step::Answer(LOST)]).await;
-    let mut follow = client(&[node.address], SHORT).follow(Request::get("/x"));
-    assert_eq!(follow.next().await.unwrap().id.as_deref(), Some("7"));
-    let next = tokio::time::timeout(PATIENT, follow.next()).await;
-    let error = next.expect("it is still followed").unwrap_err();
-    assert_eq!(error.code(), "not_ready");
-    assert!(node.requests() < 10, "{} requests", node.requests());
+    use self::Step::{Answer, Hang, Vanish};
+    let cases: [(&'static [Step], &str); 4] = [
+        (&[Answer(EVENT), Answer(LOST)], "not_ready"),
+        (&[Answer(EVENT), Answer(LOST), Hang], "not_ready"),
+        (&[Answer(EVENT), Answer(NOT_READY), Hang], "not_ready"),
+        (&[Answer(EVENT), Answer(LOST), Vanish], "unreachable"),
+    ];
+    futures::future::join_all(cases.map(async |(steps, code)| {
+        let node = fake(steps).await;
+        let mut follow = client(&[node.address], Duration::from_secs(3)).follow(Request::get("/x"));
+        assert_eq!(follow.next().await.unwrap().id.as_deref(), Some("7"));
+        let next = tokio::time::timeout(PATIENT, follow.next()).await;
+        let error = next.expect("it is still followed").unwrap_err();
+        assert_eq!(error.code(), code, "after {} steps: {error}", steps.len());
+        assert!(node.requests() < 10, "{} requests", node.requests());
+    }))
+    .await;
 }
 
 #[tokio::test]
 async fn the_node_gives_up_before_the_client_and_its_certain_answer_counts() {
     let node = fake(&[Step::Answer(TIMEOUT)]).await;
     for (timeout, expected) in [(PATIENT, 5_000..=5_000), (Duration::from_secs(2), 1_000..=1_600)] {
-        let client = client(&[node.address, unused_address().await], timeout);
+        let client = client(&[node.address, unused_address()], timeout);
         assert_eq!(
             code_of(&client, Request::put("/x").idempotent(None)).await,
             "timeout"
@@ -408,7 +415,7 @@ async fn a_name_that_leads_elsewhere_is_not_sent() {
 
 #[tokio::test]
 async fn every_node_that_failed_is_named() {
-    let (a, b) = (unused_address().await, unused_address().await);
+    let (a, b) = (unused_address(), unused_address());
     let error = client(&[a, b], PATIENT)
         .send(&Request::put("/x"))
         .await

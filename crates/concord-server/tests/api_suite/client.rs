@@ -276,9 +276,7 @@ async fn a_lock_has_one_holder_whose_number_grows() {
 
 #[tokio::test]
 async fn without_a_node_nothing_was_written() {
-    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = socket.local_addr().unwrap().to_string();
-    drop(socket);
+    let address = concord_launch::free_address().unwrap().to_string();
     let db = Concord::connect([address]).unwrap();
     let error = db.put("k", "v").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NoQuorum);

@@ -170,12 +170,7 @@ async fn an_address_in_use_is_named_and_the_directory_given_back() {
 #[tokio::test]
 async fn a_node_without_its_cluster_is_alive_but_not_ready() {
     let dir = tempfile::tempdir().unwrap();
-    // Nobody listens there: the port was free a moment ago and is ours to give back.
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .to_string();
+    let nobody = concord_launch::free_address().unwrap().to_string();
     let config = Config::at(dir.path())
         .http("127.0.0.1:0")
         .request_timeout(Duration::from_millis(100))

@@ -106,9 +106,7 @@ async fn another_region_a_busy_server_and_a_missing_one_give_different_errors() 
     node.shutdown().await.unwrap();
 
     let mut nowhere = bucket(&server, URL, keys());
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    nowhere.endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
-    drop(listener);
+    nowhere.endpoint = Some(format!("http://{}", concord_launch::free_address().unwrap()));
     let node = Concord::open(config(dir.path(), nowhere)).await.unwrap();
     let refused = node.backups().create().await.unwrap_err();
     assert_told(&refused, &["is unreachable", "backup.s3.endpoint", URL]);
