@@ -48,14 +48,14 @@ pub(super) async fn hand_over<M: Machine>(inner: Arc<Inner<M>>) {
 }
 
 impl<M: Machine> Inner<M> {
-    /// Returns why the life cycle keeps clients away. If the lease has ended without a failed request, as after a pause of
-    /// the process, it first waits a moment for the renewal.
+    /// Returns why the life cycle keeps clients away. If the lease has ended and the location has not failed, as after a pause
+    /// of the process, it first waits a moment for the renewal.
     pub(super) async fn held_after_renewal(&self, deadline: Instant) -> Option<String> {
         let (lifecycle, timing) = (&self.engine.lifecycle, self.config.timing);
         let deadline = deadline.min(Instant::now() + timing.election_max * 2);
         while lifecycle.has_lease_ended()
             && lifecycle.read(|state| state.phase == Phase::Member)
-            && self.formation.epochs.error().is_none()
+            && !self.formation.epochs.has_location_failed()
             && Instant::now() + timing.heartbeat < deadline
         {
             self.pause(timing.heartbeat).await;

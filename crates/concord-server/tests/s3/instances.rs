@@ -388,9 +388,22 @@ async fn a_leader_without_the_bucket_hands_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_request_after_a_pause_waits_for_the_renewal() {
+    read_after_a_pause(None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_request_after_a_pause_waits_although_the_pause_has_cut_off_a_renewal() {
+    read_after_a_pause(Some(Fault::Swallow(["PUT", ".record"]))).await;
+}
+
+/// Pauses the only node when the fault has hit it, and sends a request before the node continues.
+async fn read_after_a_pause(fault: Option<Fault>) {
     let mut fleet = Fleet::new(&[("CONCORD_CLUSTER_TAKEOVER_AFTER", "10s")]).await;
     fleet.start_ready(&[1]).await;
     fleet.put(1, "k").await;
+    fleet.server.fail(fault);
+    let has_hit = async || fleet.server.state().fault.is_none().then_some(());
+    eventually("the fault hits", has_hit).await;
     fleet.node(1).signal(Signal::STOP);
     // tidy-allow(sleep): the fault is this pause, which outlasts the lease
     tokio::time::sleep(std::time::Duration::from_secs(8)).await;

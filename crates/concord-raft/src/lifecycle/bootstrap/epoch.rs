@@ -85,6 +85,8 @@ struct Known {
     is_loading: bool,
     /// Whether the last answer of the location lacked a record that this node had seen there.
     is_lost: bool,
+    /// Whether the last request has ended long after its timeout, because this process was paused.
+    was_paused: bool,
 }
 
 /// Why the location is of no use.
@@ -135,6 +137,12 @@ impl<M> Epochs<M> {
         let (Failure::Error(reason) | Failure::Unconditional(reason)) =
             self.known.lock().outcome.clone()?.err()?;
         Some(reason)
+    }
+
+    /// Returns whether the last request has failed, and a pause of this process does not explain that.
+    pub(crate) fn has_location_failed(&self) -> bool {
+        let known = self.known.lock();
+        matches!(known.outcome, Some(Err(_))) && !known.was_paused
     }
 
     pub(crate) fn is_loading(&self) -> bool {
@@ -233,8 +241,11 @@ impl<M: Machine> Formation<M> {
         request: impl FnOnce(&RecordStore) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, String> {
         let (store, _) = self.epochs.store.get().ok_or("this node has not started yet")?;
-        let own = store.clone();
-        match tokio::time::timeout(limit, self.blocking.run(move || request(&own))).await {
+        let (own, sent) = (store.clone(), self.epochs.uptime.now());
+        let answer = tokio::time::timeout(limit, self.blocking.run(move || request(&own))).await;
+        let taken = self.epochs.uptime.now().saturating_sub(sent);
+        self.epochs.known.lock().was_paused = taken > limit * 3 / 2;
+        match answer {
             Ok(answer) => answer.map_err(|error| error.with_cause()),
             Err(_) => Err(format!(
                 "{} has not answered within {} s",
