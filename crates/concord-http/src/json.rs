@@ -15,7 +15,7 @@ pub use crate::routes::index::IndexBody;
 pub use crate::routes::lease::{LeaseInfoBody, ListAnswer, last_key, lease_body};
 pub use crate::routes::queries::{PlanBody, QueryAnswer};
 pub use crate::routes::queues::jobs::{
-    CancelledBody, ClearedBody, EnqueuedBody, JobBody, JobsBody, existing_job, job_state, job_value,
+    CancelledBody, ClearedBody, EnqueuedBody, JobBody, JobsBody, TaskBody, existing_job, job_state, job_value,
 };
 pub use crate::routes::queues::schedules::{SchedulesBody, delete_existing_schedule};
 pub use crate::routes::queues::{DeadJobsBody, PausedBody, QueuesBody};

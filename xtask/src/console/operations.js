@@ -120,6 +120,16 @@ step("retries all dead jobs, and clears a queue", async () => {
   await see("This queue has no waiting jobs");
 });
 
+step("shows the name and the id of a task of Celery", async () => {
+  const message = JSON.stringify({ body: "[]", headers: { task: "shop.<b>mail</b>", id: "t-17" } });
+  await api("POST", "/queues/celery/jobs", { id: "a", value: { format: 1, message } });
+  await open("queues/celery");
+  await see("shop.<b>mail</b>[t-17]", "tbody tr");
+  await open("queues/celery?job=a");
+  await see("Task idt-17");
+  await api("DELETE", "/queues/celery/jobs/a");
+});
+
 step("creates, verifies and deletes a backup, and shows the archive", async () => {
   await open("backups");
   await see("revision", ".facts");

@@ -66,7 +66,7 @@ struct Clearing<'a> {
     keys: &'a Keys,
     /// The keys that may still have jobs to delete. The last range comes first.
     ranges: Vec<(JobState, KeyRange)>,
-    /// The revision of the first read. Later jobs stay, so that no producer keeps the call from ending.
+    /// The revision of the first read or reply. Later jobs stay, so that no producer keeps the call from ending.
     began: Option<Revision>,
     deleted: u64,
 }
@@ -106,6 +106,8 @@ impl Clearing<'_> {
             txn.then(entry.removal().then(key(self.keys.of(JOB, &entry.id)).delete()))
         });
         let done = removals.await?;
+        // A retry has begun later than its first attempt. The stored reply tells it when that one has begun to delete.
+        self.began = self.began.map(|began| began.min(done.revision));
         self.deleted += (0..done.results.len()).filter(|at| succeeded(&done, *at)).count() as u64;
         Ok(!done.results.is_empty())
     }

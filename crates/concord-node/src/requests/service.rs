@@ -246,7 +246,8 @@ impl Service {
     }
 
     /// Returns whether a caller may make a read. Nothing is recorded, because the caller has not asked for it.
-    pub(crate) fn permits(&self, caller: &Caller, request: &Read<'_>) -> bool {
+    #[doc(hidden)]
+    pub fn permits(&self, caller: &Caller, request: &Read<'_>) -> bool {
         self.authorizer
             .authorize(caller, request, &self.views.load().view)
             .is_ok()

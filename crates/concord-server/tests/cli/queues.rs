@@ -145,6 +145,46 @@ async fn jobs_and_pauses_are_steered_and_measured() {
 }
 
 #[tokio::test]
+async fn a_task_of_celery_is_shown_with_its_name_and_id() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let foreign = json!({"format": 1, "message": "[1"}).to_string();
+    ok(node, &["queue", "add", "q", &foreign, "--id", "a"]);
+    assert!(!ok(node, &["queue", "jobs", "q"]).contains("TASK"));
+
+    let message = json!({"body": "[]", "headers": {"task": "shop.mail\u{1b}", "id": "t-17", "eta": null}});
+    let task = json!({"format": 1, "redelivered": false, "lost_starts": 0, "message": message.to_string()});
+    ok(node, &["queue", "add", "q", &task.to_string(), "--id", "b"]);
+    for words in [&["queue", "jobs", "q"][..], &["queue", "show", "q", "b"][..]] {
+        let text = ok(node, words);
+        let mut lines = text.lines().filter(|line| !line.starts_with("value"));
+        assert!(lines.any(|line| line.contains("t-17")), "{text}");
+        assert!(text.contains("shop.mail") && !text.contains('\u{1b}'), "{text}");
+    }
+    let page: Value = serde_json::from_str(&ok(node, &["queue", "jobs", "q", "-o", "json"])).unwrap();
+    assert_eq!(page["jobs"][0].get("task"), None);
+    assert_eq!(
+        page["jobs"][1]["task"],
+        json!({"name": "shop.mail\u{1b}", "id": "t-17"})
+    );
+}
+
+#[tokio::test]
+async fn health_warns_while_results_of_celery_expire_early() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let warns = || String::from_utf8_lossy(&run(node, &["health"]).stdout).contains("expired early");
+    assert!(!warns());
+    for key in ["@celery:evicted", "@celery:evicted#0000000000000007"] {
+        ok(node, &["put", key, "1"]);
+        assert!(warns(), "{key}");
+        let delete = Request::delete(format!("/api/v1/kv/{}", key.replace('#', "%23")));
+        node.client().send(&delete).await.unwrap();
+        assert!(!warns(), "{key}");
+    }
+}
+
+#[tokio::test]
 async fn schedules_are_listed_and_deleted() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use concord_http::json::{
     CancelledBody, ClearedBody, DeadJobsBody, EnqueuedBody, JobBody, JobsBody, PausedBody, QueuesBody,
-    SchedulesBody, delete_existing_schedule, existing_job, job_state, job_value,
+    SchedulesBody, TaskBody, delete_existing_schedule, existing_job, job_state, job_value,
 };
 use concord_kv::jobs::{DeadJob, JobInfo, JobState, QueueStatus, ScheduleInfo};
 use concord_kv::{Concord, Error, ErrorKind, Queue};
@@ -142,21 +142,21 @@ fn list(out: &mut Out, all: Vec<QueueStatus>) -> Result<(), CliError> {
 
 async fn list_jobs(out: &mut Out, queue: &Queue<()>, state: JobState, is_all: bool) -> Result<(), CliError> {
     queue.check_exists().await?;
-    let row = |job: &JobInfo| {
-        let error = job.error.clone().unwrap_or_default();
-        vec![
-            job.id.clone(),
-            job.attempts.to_string(),
-            time(Some(job.due)),
-            error,
-        ]
-    };
-    let (mut after, mut head) = (None, &["ID", "ATTEMPTS", "DUE", "ERROR"][..]);
+    let (mut after, mut shows_tasks) = (None::<String>, false);
     loop {
         let page = queue.jobs(state, after.as_deref()).await?;
-        match out.is_json() {
-            true => out.body(&JobsBody::from(&page))?,
-            false => out.table(std::mem::take(&mut head), page.jobs.iter().map(row))?,
+        if out.is_json() {
+            out.body(&JobsBody::from(&page))?;
+        } else {
+            // The first page with a task adds its columns.
+            let adds_tasks = !shows_tasks && page.jobs.iter().any(|job| TaskBody::of(job).is_some());
+            shows_tasks |= adds_tasks;
+            let head: &[&str] = match (adds_tasks, after.is_none()) {
+                (true, _) => &["ID", "ATTEMPTS", "DUE", "TASK", "TASK ID", "ERROR"],
+                (false, true) => &["ID", "ATTEMPTS", "DUE", "ERROR"],
+                (false, false) => &[],
+            };
+            out.table(head, page.jobs.iter().map(|job| job_row(job, shows_tasks)))?;
         }
         match page.next {
             Some(next) if is_all => after = Some(next),
@@ -166,6 +166,18 @@ async fn list_jobs(out: &mut Out, queue: &Queue<()>, state: JobState, is_all: bo
     }
 }
 
+fn job_row(job: &JobInfo, shows_tasks: bool) -> Vec<String> {
+    let mut row = vec![job.id.clone(), job.attempts.to_string(), time(Some(job.due))];
+    if shows_tasks {
+        row.extend(match TaskBody::of(job) {
+            Some(task) => [task.name, task.id],
+            None => ["-".to_owned(), "-".to_owned()],
+        });
+    }
+    row.push(job.error.clone().unwrap_or_default());
+    row
+}
+
 fn show(out: &mut Out, job: &JobInfo) -> Result<(), CliError> {
     let body = JobBody::from(job);
     if out.is_json() {
@@ -173,8 +185,13 @@ fn show(out: &mut Out, job: &JobInfo) -> Result<(), CliError> {
     }
     let value = serde_json::to_value(&body).ok();
     let value = value.and_then(|body| Some(body.get("value")?.to_string()));
+    let (task, task_id) = TaskBody::of(job)
+        .map(|task| (task.name, task.id))
+        .unwrap_or_default();
     let facts = [
         ("id", job.id.clone()),
+        ("task", task),
+        ("task id", task_id),
         ("state", job.state.name().to_owned()),
         ("attempts", job.attempts.to_string()),
         ("due", time(Some(job.due))),

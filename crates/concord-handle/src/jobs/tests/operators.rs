@@ -2,9 +2,11 @@
 
 use std::time::SystemTime;
 
+use concord_core::WriteId;
 use concord_core::value::Value;
 
 use super::*;
+use crate::concord::write_id::with_write_id;
 
 #[tokio::test]
 async fn waiting_jobs_are_listed_by_their_due_times() {
@@ -69,6 +71,37 @@ async fn clearing_deletes_waiting_and_dead_jobs_and_leaves_the_rest() {
         assert_eq!(db.scan().count().await.unwrap().count, 0);
     }
     node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_retry_of_an_interrupted_clear_keeps_the_jobs_that_were_added_since() {
+    let db = open().await;
+    let queue = db.queue::<u32>("q");
+    let add = db.transaction(async |tx| {
+        for number in 1..1_000 {
+            tx.enqueue(&queue, &number).await?;
+        }
+        tx.enqueue(&queue, &0).await
+    });
+    add.await.unwrap();
+    let id = Some(WriteId {
+        position: db.write_position().await.unwrap().unwrap(),
+        random: [7; 16],
+    });
+    let mut deletions = db.watch().prefix("@queue:q#job#").await.unwrap();
+    tokio::select! {
+        // The first attempt is dropped at its first deletion, as after a timeout of its client.
+        biased;
+        _ = deletions.next() => {}
+        _ = with_write_id(id, queue.clear(&[JobState::Waiting])) => {}
+    }
+    queue.enqueue(&0).id("new").await.unwrap();
+    let deleted = with_write_id(id, queue.clear(&[JobState::Waiting])).await;
+    assert_eq!(deleted.unwrap(), 1_000);
+    assert_eq!(queue.status().await.unwrap().waiting, 1);
+    assert!(queue.get("new").await.unwrap().is_some());
+    drop(deletions);
+    db.shutdown().await.unwrap();
 }
 
 #[tokio::test]

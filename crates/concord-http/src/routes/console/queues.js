@@ -61,14 +61,18 @@ function actionsOfAll(name, state, count) {
 
 async function showJob(root, name, id, signal) {
   const job = await get(pathOf(name, "jobs", segment(id)), {}, signal);
-  const about = facts(["State", job.state], ["Attempts", number(job.attempts)], ["Due", time(job.due)], ["Last error", job.error && visible(job.error)], ["Failed", past(job.failed_at)]);
+  const task = job.task ? [["Task", code(job.task.name)], ["Task id", code(job.task.id)]] : [];
+  const about = facts(...task, ["State", job.state], ["Attempts", number(job.attempts)], ["Due", time(job.due)], ["Last error", job.error && visible(job.error)], ["Failed", past(job.failed_at)]);
   const value = h("pre", { class: "lines" }, JSON.stringify(job.value, null, 2));
   root.append(card(["Job ", code(id)], h("div", { class: "padded stack" }, about, value), actionsOf(name, job, href("queues", { view: job.state }, name))));
 }
 
+/// Shows the name and the id of a task of Celery, and the start of any other value.
+const summary = (job) => (job.task ? code(`${job.task.name}[${job.task.id}]`) : code(brief(job)));
+
 function showJobs(root, name, state, signal) {
   const cells = (job) => [
-    h("a", { class: "key", href: href("queues", { job: job.id }, name) }, visible(job.id)), code(brief(job)), number(job.attempts),
+    h("a", { class: "key", href: href("queues", { job: job.id }, name) }, visible(job.id)), summary(job), number(job.attempts),
     h("p", {}, visible(job.error ?? "")), state === "dead" ? past(job.failed_at) : time(job.due), row(actionsOf(name, job, href("queues", { view: state }, name))),
   ];
   const columns = [["Job", "roomy"], ["Value", "roomy"], ["Attempts", "number"], ["Error", "grow"], state === "dead" ? "Failed" : "Due", "Actions"];

@@ -3,7 +3,7 @@
 use concord_api::{Format, ValueBody};
 use concord_kv::interface::clients::{JobOutcome, JobStep};
 use concord_kv::jobs::{Enqueued, JobInfo, JobPage, JobState};
-use concord_kv::{Concord, Error, ErrorKind, Queue};
+use concord_kv::{Concord, Error, ErrorKind, Queue, ToDoc as _};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -37,6 +37,51 @@ pub struct JobBody<'a> {
     error: Option<&'a str>,
     /// When it has failed, in milliseconds since 1970. Null also if the store was full.
     failed_at: Option<u64>,
+    /// The task of Celery that the job carries. Missing for any other job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    task: Option<TaskBody>,
+}
+
+/// A task of Celery.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct TaskBody {
+    /// The name of the task.
+    pub name: String,
+    /// The id that Celery has given it.
+    pub id: String,
+}
+
+/// The parts of a message that name its task. `docs/reference/celery.md` describes the format.
+#[derive(Deserialize)]
+struct Envelope {
+    format: u32,
+    message: String,
+}
+
+#[derive(Deserialize)]
+struct Message {
+    headers: Headers,
+}
+
+#[derive(Deserialize)]
+struct Headers {
+    task: String,
+    id: String,
+}
+
+impl TaskBody {
+    /// Returns the task that a job carries, or `None` for any other job.
+    pub fn of(job: &JobInfo) -> Option<Self> {
+        let envelope: Envelope = job.value.as_ref()?.to_doc().ok()?;
+        if envelope.format != 1 {
+            return None;
+        }
+        let Message { headers } = serde_json::from_str(&envelope.message).ok()?;
+        Some(Self {
+            name: headers.task,
+            id: headers.id,
+        })
+    }
 }
 
 impl<'a> From<&'a JobInfo> for JobBody<'a> {
@@ -50,6 +95,7 @@ impl<'a> From<&'a JobInfo> for JobBody<'a> {
             due: millis(job.due),
             error: job.error.as_deref(),
             failed_at: job.failed_at.map(millis),
+            task: TaskBody::of(job),
         }
     }
 }
@@ -171,7 +217,6 @@ impl From<Enqueued> for EnqueuedBody {
 ///
 /// `invalid_value` if no document can hold it.
 pub fn job_value(json: &str) -> Result<serde_json::Value, Error> {
-    use concord_kv::ToDoc as _;
     let invalid = |error| {
         Error::new(
             ErrorKind::InvalidValue,

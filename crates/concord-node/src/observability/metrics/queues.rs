@@ -20,6 +20,8 @@ const SCHEDULES_MAX: usize = 1_000;
 const ALL_SCHEDULES_MAX: usize = 100_000;
 /// The number of queues with metrics of their own. The others share one series.
 const QUEUES_MEASURED: usize = 50;
+/// Celery's result backend writes this key, or this key with `#` and a lease, when it has deleted results for room.
+const EVICTED: &str = "@celery:evicted";
 
 /// The figures of a queue.
 #[derive(Clone, Debug, Default)]
@@ -54,6 +56,8 @@ pub struct Queues {
     pub all: Vec<QueueFigures>,
     /// `false` if there are too many to read them all.
     pub is_complete: bool,
+    /// Whether results of Celery have recently expired early.
+    pub(crate) has_evicted_results: bool,
 }
 
 impl Default for Queues {
@@ -61,6 +65,7 @@ impl Default for Queues {
         Self {
             all: Vec::new(),
             is_complete: true,
+            has_evicted_results: false,
         }
     }
 }
@@ -83,6 +88,8 @@ impl Queues {
     /// Reads the queues, and judges them by this time.
     pub fn of(view: &ReadView, now: Timestamp) -> Self {
         let (mut queues, tenants) = (Self::default(), tenants_with_queues(view));
+        queues.has_evicted_results = view.contains_key(EVICTED.as_bytes())
+            || first(view, &KeyRange::prefix(format!("{EVICTED}#"))).is_some();
         let (mut visits, mut schedules) = (0, 0);
         for tenant in [None]
             .into_iter()
@@ -212,7 +219,7 @@ mod tests {
         all.push(queue(OTHERS.to_owned(), 100));
         let measured = Queues {
             all,
-            is_complete: true,
+            ..Queues::default()
         }
         .into_measured();
         let (others, named) = measured.split_last().unwrap();

@@ -21,6 +21,26 @@ pub(super) async fn with_role(cluster: &Cluster, role: &str) -> Api {
 }
 
 #[tokio::test]
+async fn a_token_for_the_keys_of_celery_learns_the_size_of_the_store_and_no_other_status() {
+    let cluster = Cluster::start_with_auth(1).await;
+    let db = cluster.node(0);
+    let read = Permissions::of(&[Permission::Read]);
+    for (role, pattern) in [("celery", "@celery:*"), ("other", "@queue:*")] {
+        db.create_role(role, read).await.unwrap();
+        db.set_acl(role, pattern, read).await.unwrap();
+    }
+    let celery = with_role(&cluster, "celery").await;
+    let other = with_role(&cluster, "other").await;
+    let size = celery.send("GET cluster/limit", &Value::Null, None).await;
+    assert!(size.unwrap()["data_bytes"].is_u64());
+    for (api, request) in [(&celery, "GET status"), (&other, "GET cluster/limit")] {
+        let refused = api.send(request, &Value::Null, None).await;
+        assert_eq!(refused.unwrap_err(), "forbidden", "{request}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn a_producer_and_a_tenant_reach_no_other_job() {
     let cluster = Cluster::start_with_auth(1).await;
     let db = cluster.node(0);

@@ -1,4 +1,4 @@
-//! The check `queues`: jobs that wait for too long, dead jobs, and overdue schedules.
+//! The check `queues`: jobs that wait for too long, dead jobs, overdue schedules, and results that expire early.
 
 use concord_core::Store;
 use concord_core::machine::Machine as _;
@@ -29,7 +29,12 @@ impl Cluster {
             let message = "not checked: this node has no data at present".to_owned();
             return check.skip(message, "ask another node");
         };
-        if queues.all.is_empty() && queues.is_complete {
+        if queues.has_evicted_results {
+            let message =
+                "results of Celery have expired early, because the store lacks room for them".to_owned();
+            let advice = "shorten `result_expires`, set `ignore_result`, or raise the limit of the store";
+            check.add(Warning, message, advice);
+        } else if queues.all.is_empty() && queues.is_complete {
             return check.omit();
         }
         let mut troubled = queues.all.iter().filter(|queue| !problems(queue).is_empty());
