@@ -9,6 +9,7 @@
 //! cache the [`Principal`](crate::Principal) and authenticate again when the policy revision has changed.
 
 mod access;
+mod addition;
 mod administrator;
 mod change;
 mod difference;

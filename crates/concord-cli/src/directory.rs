@@ -33,6 +33,8 @@ const OUT_OF_SIGHT: &str = "the program has crashed, or runs through another mou
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) db: Concord,
+    /// The same without the token of the command, which may lack the right to stop a node.
+    opener: Concord,
     /// The state of the program when the command began.
     pub(crate) program: ProgramState,
     /// Whether the command has loaded the store itself, only to read it.
@@ -74,6 +76,7 @@ impl Directory {
         }
         Ok(Self {
             db: token.map_or_else(|| opened.db.clone(), |token| opened.db.as_principal(&token)),
+            opener: opened.db,
             program: opened.program,
             is_reader: opened.is_reader,
             is_member: found.member_by().is_some(),
@@ -143,7 +146,7 @@ impl Directory {
 
     /// Leaves the directory. If this command runs the node, another process can then take over at once.
     pub(crate) async fn close(self) -> Result<(), CliError> {
-        Ok(self.db.shutdown().await?)
+        Ok(self.opener.shutdown().await?)
     }
 }
 

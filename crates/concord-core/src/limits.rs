@@ -348,8 +348,9 @@ pub const DETAIL_NAME_BYTES_MAX: usize = 64;
 #[doc(hidden)]
 pub const RESERVE_TTL_MS_MAX: u64 = 600_000;
 
-/// Returns how long the log of a sole voter may go without an entry, if the first deadline is this far away. The rest ends
-/// four seconds before the deadline, so a stall that could end a lease is long enough to count as an outage.
+/// Returns how long the log may go without an entry, if the first deadline is this far away. The rest ends four seconds
+/// before the deadline, so a stall that could end a lease is long enough to count as an outage. Despite the released
+/// name, it applies to every cluster.
 #[doc(hidden)]
 #[must_use]
 #[inline]

@@ -143,6 +143,14 @@ pub trait Machine: Send + 'static {
         None
     }
 
+    /// Returns a weak reference that lives as long as any clone of the view. With `None`, a node cannot report the age of its
+    /// oldest view.
+    #[doc(hidden)]
+    fn downgrade_view(view: &Self::View) -> Option<alloc::sync::Weak<dyn Send + Sync>> {
+        let _ = view;
+        None
+    }
+
     /// Returns a view at the same position that keeps none of the data in memory, or `None` if the machine has no such
     /// views. A node publishes it while it loads a snapshot that does not fit beside the old state. No read gets it.
     fn without_data(view: &Self::View) -> Option<Self::View> {

@@ -1,11 +1,14 @@
 //! The replicated policy, and the guard that names the principal of a request.
 //!
 //! The policy consists of records under keys. To the store both are opaque bytes, which only `concord-auth`
-//! interprets. The one exception is [`SharedQuota`](crate::namespace::SharedQuota).
+//! interprets. The exceptions are [`SharedQuota`](crate::namespace::SharedQuota) and the record of additions.
 //!
 //! The policy has its own revision. The [`Guard`] of a request contains the policy revision by
 //! which the request was authorized. If the policy has changed since, the state machine rejects the request,
 //! and it must be authorized again. A request therefore never applies by a right that no longer exists (I22).
+//! Changes that only add to the policy take no right away, so they reject no request: see `policy/additions.rs`.
+
+pub(crate) mod additions;
 
 use alloc::vec::Vec;
 use core::fmt;

@@ -480,6 +480,11 @@ impl Machine for Store {
         Some(crate::view::OldViewCounter::of(view).boxed())
     }
 
+    #[inline]
+    fn downgrade_view(view: &ReadView) -> Option<alloc::sync::Weak<dyn Send + Sync>> {
+        Some(view.downgrade())
+    }
+
     fn without_data(view: &ReadView) -> Option<ReadView> {
         Some(view.without_data())
     }

@@ -31,7 +31,7 @@ impl MachineVersion {
     /// The version of a state that was never raised.
     pub const BASE: Self = Self(1);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(8);
+    pub const NEWEST: Self = Self(9);
     /// The first version whose state contains the version itself.
     pub(crate) const KEEPS_VERSION: Self = Self(2);
     /// The first version in which leases survive a stop of the cluster
@@ -48,6 +48,8 @@ impl MachineVersion {
     pub const SEVENTH: Self = Self(7);
     /// The first version in which large replies give way to small ones, and a tenant's quota has a reserve for workers.
     pub const EIGHTH: Self = Self(8);
+    /// The first version in which a new token, role or tenant rejects no request that was authorized before.
+    pub const NINTH: Self = Self(9);
 
     /// Wraps a number.
     #[must_use]
@@ -164,6 +166,11 @@ pub const SUPPORTED: &[Features] = &[
         version: MachineVersion::EIGHTH,
         release: Release::new(0, 8, 0),
         what: "large replies do not displace small ones under write ids, and a tenant with a full quota can start workers",
+    },
+    Features {
+        version: MachineVersion::NINTH,
+        release: Release::new(0, 9, 0),
+        what: "a new token, role or tenant does not delay other writes",
     },
 ];
 

@@ -282,6 +282,11 @@ impl ReadView {
         })
     }
 
+    /// Returns a weak reference to the state, which all clones of this view share.
+    pub(crate) fn downgrade(&self) -> alloc::sync::Weak<State> {
+        Arc::downgrade(&self.state)
+    }
+
     /// Returns the log index of the last entry that the view contains.
     #[must_use]
     pub fn applied(&self) -> LogIndex {

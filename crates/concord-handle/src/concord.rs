@@ -209,8 +209,12 @@ impl Concord {
     ///
     /// # Errors
     ///
-    /// `storage_failed` if the log could not be closed correctly. Acknowledged writes are safe.
+    /// - `storage_failed` if the log could not be closed correctly. Acknowledged writes are safe.
+    /// - `forbidden` or `unauthorized` for a handle from [`Concord::as_principal`] whose token lacks `admin`, unless it is
+    ///   a remote handle. The node and all guards keep running. Just drop such a handle.
     pub async fn shutdown(&self) -> Result<(), Error> {
+        #[cfg(feature = "embedded")]
+        self.check_may_stop().await?;
         self.release_and_stop().await
     }
 

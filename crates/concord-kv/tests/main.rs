@@ -4,5 +4,6 @@
 mod certificates;
 mod from_archive;
 mod memory;
+mod policy_changes;
 mod recovery;
 mod testing;

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::{Failure, shell};
 
-/// The commit of the last release, 0.7.0.
-const COMMIT: &str = "9e56198b4e9034731a0366ac54e966555140d805";
+/// The commit of the last release, 0.8.0.
+const COMMIT: &str = "e1452fb36a9187b6afc7f414d9730f9f4a32f70e";
 
 /// Builds that commit without optimization, in a directory of its own, and returns the path of `concord`.
 pub(super) fn build() -> Result<PathBuf, Failure> {

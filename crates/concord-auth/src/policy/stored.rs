@@ -22,6 +22,7 @@
 //! l <principal> <id>           version, hash, policy revision that set the password, expires_at
 //! i <hash>                     version, time, hash of a request with an idempotency key, its outcome
 //! a                            version. While it exists, every client needs a token
+//! g                            the latest revisions that have only added: see `ReadView::policy_addition_mark`
 //! ```
 //!
 //! Records are `MessagePack` arrays. `born` is the policy revision at which a role was created. A token

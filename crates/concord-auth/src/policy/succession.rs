@@ -19,6 +19,9 @@ use super::change::{remove, write};
 use super::{Edit, PAGE_MAX, Policy, PolicyError, Records, TenantId, stored};
 use crate::name::Name;
 
+/// The start of the keys of first revisions.
+pub(super) const FIRST_REVISIONS: &[u8] = b"h";
+
 /// The first revisions of the tenants that exist both before and after a restore.
 #[derive(Debug)]
 pub struct KeptPasts {
@@ -182,7 +185,7 @@ fn mark_key(id: &TenantId) -> Bytes {
 }
 
 fn first_revision_key(id: &TenantId) -> Bytes {
-    stored::keyed(b'h', id.namespace())
+    [FIRST_REVISIONS, id.namespace()].concat().into()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::*;
 use crate::token::{ENTROPY_BYTES, Secret, TokenHash, Unauthorized};
 use crate::{Permission, Principal};
 
+mod additions;
 mod ended;
 mod formats;
 mod grants;

@@ -43,7 +43,7 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Take a snapshot now.
+    /// Take a snapshot now. Waits for it for up to ten minutes.
     Snapshot(ClientArgs),
     /// Compact history before a revision.
     Compact {

@@ -9,7 +9,7 @@ use super::mutate::bytes;
 use crate::check::check_policy_change;
 use crate::limits::{POLICY_BYTES_MAX, POLICY_RECORDS_MAX};
 use crate::mutants::mutant;
-use crate::policy::{Caller, Guard, PolicyChange};
+use crate::policy::{Caller, Guard, PolicyChange, additions};
 use crate::reply::{Quota, Rejection, Reply};
 
 impl Store {
@@ -17,7 +17,7 @@ impl Store {
     pub(super) fn guarded(&mut self, guard: &Guard, request: &Bytes) -> Reply {
         // I22: checked in log order, so every change that was acknowledged before is visible.
         let has_ended = guard.expires_at.is_some_and(|end| self.state.now >= end);
-        let has_changed = guard.policy_revision != self.state.policy_revision;
+        let has_changed = !self.policy_has_only_grown_since(guard.policy_revision);
         if (has_changed || has_ended) && !mutant!("revoked-rights-still-apply") {
             return Reply::Rejected(self.policy_changed());
         }
@@ -30,6 +30,12 @@ impl Store {
         let reply = self.plain_request(request);
         self.caller = Caller::NOBODY;
         reply
+    }
+
+    /// Returns whether every right of the policy at this revision still exists.
+    fn policy_has_only_grown_since(&self, revision: u64) -> bool {
+        let present = self.state.policy_revision;
+        revision == present || (additions::oldest_valid_revision(&self.state)..present).contains(&revision)
     }
 
     /// Returns whether a caller is set, as only during a guarded request.

@@ -23,6 +23,14 @@ impl ReadView {
         self.state.policy_revision
     }
 
+    /// Returns the edit that marks a change of this policy as one that takes no right away. Such a change rejects no
+    /// request that was authorized before. `None`: the machine version of the cluster has no such mark.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn policy_addition_mark(&self) -> Option<crate::policy::PolicyEdit> {
+        crate::policy::additions::mark(&self.state)
+    }
+
     /// Returns the quota and status of a namespace; its [usage](Self::usage) is separate.
     #[must_use]
     pub fn namespace(&self, namespace: &[u8]) -> NamespaceStatus {

@@ -184,6 +184,61 @@ fn a_request_that_was_authorized_by_another_policy_changes_nothing() {
     assert_ne!(snapshot(&log.view()), before, "the session remembers its reply");
 }
 
+/// Adds a record, and marks that as a change which takes no right away.
+fn add(log: &mut Log, name: &str) {
+    let view = log.view();
+    let edits = vec![edit(name, Some("token")), view.policy_addition_mark().unwrap()];
+    log.run(Command::EditPolicy(PolicyChange::new(
+        view.policy_revision(),
+        edits,
+    )));
+}
+
+/// Returns the policy revisions whose guards are accepted.
+fn valid_guards(log: &mut Log) -> Vec<u64> {
+    let is_valid = |revision: &u64| {
+        let reply = log.run(guarded(guard(*revision, "p"), put_command("k", "v")));
+        !matches!(reply, Reply::Rejected(_))
+    };
+    (0..8).filter(is_valid).collect()
+}
+
+/// I22: an addition rejects no request, and the next other change rejects all earlier ones for good.
+#[test]
+fn only_additions_keep_the_guards_of_earlier_revisions() {
+    let mut log = Log::new();
+    log.bytes(vec![Store::raise(MachineVersion::NINTH).unwrap()]);
+    log.run(change(0, &[("t0", Some("token"))]));
+    add(&mut log, "t1");
+    add(&mut log, "t2");
+    assert_eq!(valid_guards(&mut log), [1, 2, 3]);
+    assert_eq!(log.view().policy_get(b"g").as_deref(), Some(&[1, 1, 3][..]));
+    assert_eq!(
+        log.run(change(2, &[("t", None)])),
+        changed(3),
+        "a change needs the present revision"
+    );
+
+    log.run(change(3, &[("t0", None)]));
+    assert_eq!(valid_guards(&mut log), [4]);
+    add(&mut log, "t3");
+    assert_eq!(valid_guards(&mut log), [4, 5]);
+    log.run(change(5, &[("g", Some("unreadable"))]));
+    assert_eq!(valid_guards(&mut log), [6]);
+}
+
+/// I24: a member of release 0.8 would reject the request.
+#[test]
+fn the_record_of_additions_has_no_effect_before_machine_version_9() {
+    let mut log = Log::new();
+    log.bytes(vec![Store::raise(MachineVersion::EIGHTH).unwrap()]);
+    assert_eq!(log.view().policy_addition_mark(), None);
+    log.run(change(0, &[("g", Some("\u{1}\u{0}\u{1}"))]));
+    assert_eq!(valid_guards(&mut log), [1]);
+    log.bytes(vec![Store::raise(MachineVersion::NINTH).unwrap()]);
+    assert_eq!(valid_guards(&mut log), [0, 1]);
+}
+
 #[test]
 fn a_caller_whose_time_is_up_changes_nothing() {
     let mut log = Log::new();

@@ -48,6 +48,8 @@ use crate::error::Error;
 pub(super) const WRITE: u64 = 0;
 /// The number of a watch: its plan, then its request. The answers are its start, then its batches.
 pub(super) const WATCH: u64 = 1;
+/// The number of the row `snapshot`.
+const SNAPSHOT: u64 = 66;
 
 /// The number of a report: its plan, then the report. It is sent like a row, but with the timeout of its plan.
 #[cfg(feature = "embedded")]
@@ -62,6 +64,16 @@ pub(super) enum Kind {
     Keyed,
     /// It changes the cluster, or many keys. It may take long, and is not sent again if its outcome is unknown.
     Change,
+}
+
+/// Returns the timeout of a call that may take longer than the others of its kind. A snapshot takes as long as the disk needs
+/// for the whole store.
+const fn own_timeout(number: u64) -> Option<Duration> {
+    if number == SNAPSHOT {
+        Some(concord_core::options::REQUEST_TIMEOUT_MAX)
+    } else {
+        None
+    }
 }
 
 /// The words with which every release begins its error for a call that it cannot decode. They are part of the format.

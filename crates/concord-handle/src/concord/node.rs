@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use concord_auth::{AdminAction, Read};
+use concord_auth::{AdminAction, Permission, Permissions, Read};
 use concord_core::command::Command;
 use concord_core::ids::{NodeId, Revision};
 use concord_core::options::{CompressionMode, ReadPlan};
@@ -26,7 +26,10 @@ use concord_raft::{NodeStatus, StopReason};
 use super::background::detached;
 use super::local::Local;
 use super::{Backend, Concord, access};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
+
+const MAY_NOT_STOP: &str = "this handle may not stop the node, because its token lacks the permission admin: drop the \
+                            handle, and shut down the one that has opened the store";
 
 impl From<LocalNode> for Concord {
     fn from(node: LocalNode) -> Self {
@@ -144,6 +147,28 @@ impl Concord {
         self.node()?.status()
     }
 
+    /// Checks that this handle may stop the node of its process. A guest asks the owner, because it may run the node later.
+    pub(super) async fn check_may_stop(&self) -> Result<(), Error> {
+        let checked = match (self.node(), self.guest()) {
+            _ if self.is_shutting_down() => Ok(()),
+            (Ok(node), _) if node.caller().is_restricted() => node.service().check_may_stop(node.caller()),
+            (Err(_), Some(guest)) if guest.is_restricted() => Box::pin(self.check_is_admin()).await,
+            (Ok(_) | Err(_), _) => Ok(()),
+        };
+        checked.map_err(|error| match error.kind() == ErrorKind::Forbidden {
+            true => error.with_message(MAY_NOT_STOP),
+            false => error,
+        })
+    }
+
+    async fn check_is_admin(&self) -> Result<(), Error> {
+        let admin = Permissions::of(&[Permission::Admin]);
+        if self.whoami().await?.everywhere.covers(admin) {
+            return Ok(());
+        }
+        Err(Error::new(ErrorKind::Forbidden, MAY_NOT_STOP))
+    }
+
     /// Removes this node from its cluster, and shuts it down. A standby gets its vote. Without one, the cluster has one
     /// voter less. Use it to shrink a cluster below its number of voters; otherwise [`Concord::shutdown`] is enough.
     ///
@@ -166,7 +191,7 @@ impl Concord {
             if is_refused && node.stopped().borrow().is_none() {
                 return removed;
             }
-            let ended = concord.shutdown().await;
+            let ended = concord.release_and_stop().await;
             if concord.stopped().await? == StopReason::Removed {
                 Ok(())
             } else {

@@ -16,6 +16,31 @@ fn runtime() -> Runtime {
 }
 
 #[tokio::test]
+async fn only_a_token_with_admin_stops_the_node_or_its_guards() {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    let guard = db.lock("l").ttl(LONG).acquire().await.unwrap();
+    db.tenants().create("acme").await.unwrap();
+    for role in ["tenant_acme", "editor"] {
+        let token = db.create_token().role(role).await.unwrap();
+        let refused = db
+            .as_principal(token.secret.expose())
+            .shutdown()
+            .await
+            .unwrap_err();
+        assert_eq!(refused.code(), "forbidden");
+        assert!(refused.message().contains("admin"), "{refused}");
+    }
+    let unknown = db.as_principal("no token").shutdown().await;
+    assert_eq!(unknown.unwrap_err().code(), "unauthorized");
+    assert!(guard.is_held());
+    db.put("k", 1).await.unwrap();
+
+    let token = db.create_token().role("admin").await.unwrap();
+    db.as_principal(token.secret.expose()).shutdown().await.unwrap();
+    assert_eq!(db.put("k", 2).await.unwrap_err().code(), "shutting_down");
+}
+
+#[tokio::test]
 async fn a_shutdown_revokes_the_leases_of_recipes_and_no_others() {
     let config = Config::temporary();
     let db = Concord::open(config.clone()).await.unwrap();

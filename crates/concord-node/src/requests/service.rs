@@ -10,6 +10,7 @@ mod leases;
 mod login;
 mod observe;
 mod paths;
+mod policy;
 mod quota;
 mod report;
 mod restore;
@@ -28,14 +29,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_auth::{AdminAction, Policy, PolicyError, Principal, Read, SealKey, TokenHash, authorize};
+use concord_auth::{AdminAction, Policy, Principal, Read, TokenHash};
 use concord_core::command::Command;
-use concord_core::ids::{NodeId, Revision, Timestamp};
+use concord_core::ids::{NodeId, Revision};
 use concord_core::record::PinnedRecord;
-use concord_core::reply::{Rejection, Reply};
+use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_core::view::ReadView;
-use concord_core::{Machine as _, PolicyChange, Store};
+use concord_core::{Machine as _, Store};
 use concord_raft::node::Node;
 use concord_raft::ports::Entropy;
 use concord_raft::tasks::spawn_alone;
@@ -61,7 +62,7 @@ use crate::requests::full_disk::Reserve;
 use crate::requests::rates::ReadRates;
 use crate::requests::watch::{self, Hub, WatchAccess, Watcher, WatcherStatus};
 use crate::surroundings::Surroundings;
-use concord_audit::{AdminRequest, PolicyRequest, Recorder, revision_of};
+use concord_audit::{AdminRequest, Recorder, revision_of};
 
 /// A published view that answers a read.
 pub(crate) type Snapshot = Arc<Published<ReadView>>;
@@ -101,6 +102,8 @@ pub struct Service {
     backup_turn: Arc<tokio::sync::Mutex<()>>,
     /// Locked while this node drives a restore.
     restore_turn: tokio::sync::Mutex<()>,
+    /// Locked while a change of the policy runs through this node.
+    policy_changes: tokio::sync::Mutex<()>,
     removals: Removals,
     reserve: Reserve,
     slow: SlowLog,
@@ -168,6 +171,7 @@ impl Service {
             backups,
             backup_turn: Arc::default(),
             restore_turn: tokio::sync::Mutex::new(()),
+            policy_changes: tokio::sync::Mutex::new(()),
             reserve: Reserve::new(),
             slow: SlowLog::new(config.slow_request),
             rates: ReadRates::new(),
@@ -251,6 +255,18 @@ impl Service {
         self.authorizer
             .authorize(caller, request, &self.views.load().view)
             .is_ok()
+    }
+
+    /// Checks that a caller may stop this node. It needs no quorum, because a node without one must be able to stop.
+    ///
+    /// # Errors
+    ///
+    /// `unauthorized`, or `forbidden` without the permission `admin`.
+    #[doc(hidden)]
+    pub fn check_may_stop(&self, caller: &Caller) -> Result<(), Error> {
+        let action = AdminAction::ChangeMembers;
+        self.views
+            .peek(|latest| self.authorizer.authorize(caller, action, &latest.view).map(drop))
     }
 
     /// Authorizes a request and returns the latest view of this node, without waiting.
@@ -491,75 +507,6 @@ impl Service {
             Some(principal) => Some(Identified::Fixed(principal)),
             None => self.who(caller).map(Identified::Known),
         }
-    }
-
-    /// Changes the policy. `draft` computes the change from the current policy. If the policy has changed before the
-    /// command is applied, `draft` runs again. Records the outcome, as [`Service::perform`] does.
-    pub async fn change_policy<T>(
-        &self,
-        caller: &Caller,
-        draft: impl Fn(&Policy<&ReadView>, Timestamp) -> Result<(PolicyChange, T), PolicyError>,
-        timeout: Duration,
-    ) -> Result<(T, Revision), Error> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            let snapshot = self.node.read(FRESH, deadline).await?;
-            let (principal, change, outcome) = match self.edits(caller, &draft, &snapshot.view) {
-                Ok(drafted) => drafted,
-                Err(refused) => {
-                    let nothing = Command::EditPolicy(PolicyChange::unjudged(Vec::new()));
-                    let observed = self.observe(caller, Kind::PolicyChange, &nothing)?;
-                    return observed.finish(Err(refused), |_| None).await;
-                }
-            };
-            if change.edits.is_empty() {
-                return Ok((outcome, snapshot.view.revision()));
-            }
-            let authorized_by = snapshot.view.policy_revision();
-            let in_words = |shows_keys| Policy::of(&snapshot.view).differences(&change, shows_keys);
-            let changes = self.audit.shows_keys().map(in_words).unwrap_or_default();
-            let command = Command::EditPolicy(change);
-            let request = PolicyRequest {
-                command: &command,
-                changes,
-            };
-            let observed = self.observe(caller, Kind::PolicyChange, &request)?;
-            let mut request = Request::from(command);
-            request.guard = principal.guard(authorized_by);
-            let command = authorize(&principal, request)?;
-            let applied = match self.propose(command, CompressionMode::Skipped, deadline).await {
-                Ok(Err(Rejection::PolicyChanged { policy_revision })) => {
-                    let checked = self.check_again(authorized_by, policy_revision, deadline);
-                    let Err(refused) = checked else {
-                        observed.withdraw();
-                        continue;
-                    };
-                    Err(refused)
-                }
-                Ok(Err(refused)) => Err(refused.into()),
-                Ok(Ok(_)) => Ok((outcome, self.revision())),
-                Err(failed) => Err(failed),
-            };
-            return observed.finish(applied, |(_, revision)| Some(*revision)).await;
-        }
-    }
-
-    /// Returns the principal and the edits of a policy change, if the caller may change the policy.
-    fn edits<T>(
-        &self,
-        caller: &Caller,
-        change: impl Fn(&Policy<&ReadView>, Timestamp) -> Result<(PolicyChange, T), PolicyError>,
-        view: &ReadView,
-    ) -> Result<(Arc<Principal>, PolicyChange, T), Error> {
-        let principal = self.authorizer.authorize(caller, Read::Policy, view)?;
-        let policy = Policy::of(view);
-        let (mut change, outcome) = change(&policy, self.authorizer.present(view))?;
-        if !change.edits.is_empty() {
-            change
-                .edits
-                .extend(policy.add_seal_key(&SealKey::new(self.random())));
-        }
-        Ok((principal, change, outcome))
     }
 
     /// Opens a watch for a caller who was authorized to do so.

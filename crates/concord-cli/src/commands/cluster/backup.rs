@@ -82,9 +82,9 @@ pub(crate) fn run_here(command: &BackupCommand) -> Result<(), CliError> {
     }
 }
 
-/// Returns a client that waits for requests whose duration depends on the number or the size of backups. First checks
+/// Returns a client that waits for requests whose duration depends on the size of the store or of its backups. First checks
 /// with the usual timeout that a node answers at all.
-async fn patient(client: &Client) -> Result<Client, ClientError> {
+pub(super) async fn patient(client: &Client) -> Result<Client, ClientError> {
     match client.send(&Request::get("/api/v1/health")).await {
         Err(error @ ClientError::Unreachable { .. }) => Err(error),
         // The request itself reports any other problem.

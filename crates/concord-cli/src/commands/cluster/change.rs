@@ -6,6 +6,7 @@ use concord_core::plural::counted;
 use concord_query::duration;
 use serde_json::{Value, json};
 
+use super::backup::patient;
 use crate::args::{Bound, ClientArgs, ClusterCommand, SettingsArgs, SettingsCommand};
 use crate::error::CliError;
 use crate::output::plain;
@@ -35,7 +36,11 @@ pub(crate) async fn run(session: &mut Session, command: &ClusterCommand) -> Resu
             .json(&changed(current, args))
             .idempotent(args.idempotency.idempotency_key.as_ref());
     }
-    let answered = session.client.send(&request).await?;
+    let answered = if matches!(command, ClusterCommand::Snapshot(_)) {
+        patient(&session.client).await?.send(&request).await?
+    } else {
+        session.client.send(&request).await?
+    };
     let answer: Value = answered.data()?;
     if session.out.is_json() {
         return session.out.json(&answer);

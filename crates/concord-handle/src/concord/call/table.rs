@@ -20,7 +20,7 @@ macro_rules! calls {
                             $(($plan.consistency, ($plan.min_revision, $plan.max_staleness)).write(_out);)?
                             $($argument.write(_out);)*
                         });
-                        Operation::waiting(remote.send(call, Kind::$kind, None $(.or(Some($plan.timeout)))?))
+                        Operation::waiting(remote.send(call, Kind::$kind, own_timeout($number) $(.or(Some($plan.timeout)))?))
                     },
                 }
             }

@@ -78,6 +78,11 @@ impl GuestHandle {
         }
     }
 
+    /// Returns whether these handles have the rights of a token.
+    pub(in crate::concord) const fn is_restricted(&self) -> bool {
+        self.caller.is_restricted()
+    }
+
     /// Returns the embedded handle, once this process runs the node and that has all that `calls` has seen.
     pub(in crate::concord) fn local(&self, calls: &Calls) -> Option<&Concord> {
         self.local.get().or_else(|| {

@@ -271,6 +271,7 @@ async fn tokens_apply_before_and_after_a_takeover_and_the_audit_log_names_the_gu
         let backup = viewer.report(Report::Backups, None).await;
         assert_eq!(backup.unwrap_err().kind(), ErrorKind::Forbidden);
         assert_eq!(nobody.get("k").await.unwrap_err().kind(), ErrorKind::Unauthorized);
+        assert_eq!(viewer.shutdown().await.unwrap_err().kind(), ErrorKind::Forbidden);
     };
     check().await;
     owner.shutdown().await.unwrap();
