@@ -28,6 +28,7 @@ mod readiness;
 mod record_lease;
 pub(crate) mod report;
 mod rollout;
+mod slow_syncs;
 mod snapshots;
 mod stalled_disk;
 mod stored_addresses;
@@ -552,7 +553,8 @@ impl<M: Machine> Node<M> {
         self.inner.engine.stop.set(StopReason::Shutdown);
         self.inner.end_raft().await;
         let mut log = self.inner.log.clone();
-        let is_closed = tokio::time::timeout(STOP_TIMEOUT, log.closed()).await.is_ok();
+        let closed = futures::future::join(log.closed(), self.inner.engine.history.files_written());
+        let is_closed = tokio::time::timeout(STOP_TIMEOUT, closed).await.is_ok();
         if !is_closed {
             tracing::warn!("the log was not closed in time");
         }

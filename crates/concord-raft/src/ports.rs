@@ -82,6 +82,11 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn is_stalled(&self) -> bool {
         false
     }
+    /// Returns how long a sync of a simulated disk takes. The log of [`Host::Task`](crate::log::Host::Task) waits for it.
+    #[doc(hidden)]
+    fn sync_delay(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// A held lock file. Dropping it releases the lock.

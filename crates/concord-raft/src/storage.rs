@@ -13,3 +13,4 @@ pub(crate) mod removed_ids;
 pub mod sim_disk;
 pub(crate) mod small_file;
 pub mod snapshot_store;
+pub(crate) mod view_ages;

@@ -42,11 +42,12 @@ enum Question {
     Choice,
     Trials(health::Occasion),
     Clocks,
+    SlowSyncs,
 }
 
 wire_enums! {
     Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery, 17 OtherClusters,
-        18 Choice, 25 Trials(occasion), 40 Clocks }
+        18 Choice, 25 Trials(occasion), 40 Clocks, 56 SlowSyncs }
 }
 
 /// Lets a node answer the other members from now on, compare its state with theirs, and check their health.
@@ -71,6 +72,7 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
         Question::Choice => Ok(health::choice(node).to_wire()),
         Question::Trials(occasion) => Ok(health::trials(node, occasion).boxed().await.to_wire()),
         Question::Clocks => Ok(clock::clocks(node).to_wire()),
+        Question::SlowSyncs => Ok(health::slow_syncs_ms(node).to_wire()),
         Question::StartComparison => Ok(comparison::start(node).await.to_wire()),
         Question::Checksum(index) => Ok(comparison::own(node, index).to_wire()),
     }

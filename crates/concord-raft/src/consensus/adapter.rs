@@ -13,3 +13,4 @@ pub(crate) mod serve;
 pub(crate) mod snapshot_stream;
 pub(crate) mod state_machine;
 mod timeouts;
+pub(crate) mod vote_sync;

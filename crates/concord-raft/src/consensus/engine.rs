@@ -42,6 +42,7 @@ use crate::consensus::adapter::copy_detector::CopyDetector;
 use crate::consensus::adapter::network::AddressBook;
 use crate::consensus::adapter::serve::Raft;
 use crate::consensus::adapter::state_machine::Deadline;
+use crate::consensus::adapter::vote_sync::VoteSync;
 use crate::consensus::checksum::Checksums;
 use crate::consensus::interface::{AppendError, AppendOutcome, Consensus, Leadership, ReadIndexError, Views};
 use crate::consensus::leader_contact::LeaderContact;
@@ -74,6 +75,7 @@ pub(crate) struct Engine<M: Machine> {
     pub(crate) tasks: TaskGroup,
     pub(crate) news: Arc<News>,
     pub(crate) votes: VoteGate,
+    pub(crate) vote_sync: Arc<VoteSync>,
     election_timer: parking_lot::Mutex<eligibility::ElectionTimer>,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) log: LogHandle,

@@ -40,8 +40,11 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         }
         let asked_at = Instant::now();
         let read = ReadConsistency::Strong;
-        match inner.server.reads.read(read, asked_at + inner.patience()).await {
-            Ok(_) => inner.keep_up(asked_at).await,
+        let deadline = asked_at + inner.patience();
+        // The view must not live in the `match`, which lasts as long as the node stays up to date.
+        let caught_up = inner.server.reads.read(read, deadline).await.map(drop);
+        match caught_up {
+            Ok(()) => inner.keep_up(asked_at).await,
             Err(ReadError::ShuttingDown) => return,
             Err(_) => inner.pause(retry).await,
         }

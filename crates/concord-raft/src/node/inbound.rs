@@ -20,6 +20,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::consensus::adapter::serve::{self, SnapshotInbox};
+use crate::consensus::adapter::vote_sync::IN_ELECTION;
 use crate::consensus::addressed;
 use crate::consensus::engine::Engine;
 use crate::consensus::fast_failover;
@@ -296,6 +297,7 @@ impl<M: Machine> Server<M> {
             Kind::Vote | Kind::PreVote if self.engine.votes.is_withheld() => Err(Refusal::for_now(
                 "this node has just restarted and does not vote yet",
             )),
+            Kind::PreVote if self.engine.vote_sync.blocks_pre_votes() => Err(Refusal::for_now(IN_ELECTION)),
             Kind::Vote => Ok(answer(serve::vote(raft, node, read(request)?, false).await)),
             Kind::PreVote => Ok(answer(serve::vote(raft, node, read(request)?, true).await)),
             Kind::Transfer => Ok(answer(serve::transfer(raft, node, read(request)?).await)),

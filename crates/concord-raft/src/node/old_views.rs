@@ -16,6 +16,12 @@ impl<M: Machine> Node<M> {
         engine.old_views.read::<M>(work, view, Yields::Reader, plan)
     }
 
+    /// Returns for how long the oldest living view has been outdated. `None`: only the latest view is alive.
+    #[doc(hidden)]
+    pub fn oldest_view_age(&self) -> Option<std::time::Duration> {
+        self.inner.engine.old_views.ages.oldest()
+    }
+
     /// Returns a receiver of the memory that only snapshots, checksums and [`Self::old_chunks`] keep.
     #[doc(hidden)]
     pub fn old_views_bytes(&self) -> watch::Receiver<u64> {

@@ -174,7 +174,8 @@ impl<M: Machine> Inner<M> {
 
     /// Returns why no write can complete, although the leader and its followers hear each other.
     fn waiting_entries(&self, status: &NodeStatus) -> Option<String> {
-        let (contact, limit) = (&self.engine.contact, ENTRIES_WAIT_MAX.max(self.patience()));
+        let contact = &self.engine.contact;
+        let limit = ENTRIES_WAIT_MAX.max(self.patience()).max(self.write_limit());
         let uncommitted = contact.uncommitted_for(status.commit_index, status.last_index);
         let arriving = contact.arriving_for(self.config.timing.election_max);
         let unanswered = self.server.proposer.unanswered_for();

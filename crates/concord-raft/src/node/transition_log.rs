@@ -15,6 +15,7 @@ use concord_core::ids::{NodeId, Term};
 use concord_core::machine::Machine;
 use tokio::time::Instant;
 
+use super::slow_syncs::SyncReport;
 use super::{Inner, stalled_disk};
 use crate::status::{MemberStatus, NodeStatus, Role};
 
@@ -30,9 +31,11 @@ const RESTART: Duration = Duration::from_secs(5);
 /// Runs until the node stops.
 pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     let mut log = TransitionLog::new(Instant::now());
+    let mut syncs = SyncReport::default();
     while inner.engine.stop.reason().is_none() {
         // The writer also waits for a lost log, but then the disk is not the cause. `lost_files` logs that.
         if inner.log.loss().is_none() {
+            syncs.log(inner.log.sync_time(), Instant::now());
             for line in log.go_on(&inner.report(), Instant::now()) {
                 line.log();
             }
@@ -313,11 +316,12 @@ impl fmt::Display for Line {
             Self::NoLeader { lost: Some(lost) } => write!(
                 f,
                 "lost the leader, node {lost}, and no other was elected: writes wait until a majority of the voters reach each \
-                 other"
+                 other, and their disks have synced the votes"
             ),
             Self::NoLeader { lost: None } => write!(
                 f,
-                "found no leader since the start: writes wait until a majority of the voters reach each other"
+                "found no leader since the start: writes wait until a majority of the voters reach each other, and their \
+                 disks have synced the votes"
             ),
             Self::NoMajority { silent } => {
                 let silent: Vec<String> = silent.iter().map(NodeId::to_string).collect();

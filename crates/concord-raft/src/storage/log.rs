@@ -170,6 +170,11 @@ impl LogHandle {
         self.shared.busy_for()
     }
 
+    /// Returns how long a write with its sync takes at present. A single slow one does not count.
+    pub(crate) fn sync_time(&self) -> Duration {
+        self.shared.sync_time()
+    }
+
     /// Reads everything that was written, and returns the first part that cannot be read. Blocks.
     pub(crate) fn verify(&self) -> Result<(), verify::Unreadable> {
         self.shared.verify()
@@ -375,11 +380,11 @@ async fn write_requests(
         if received == 0 {
             return writer.finish();
         }
-        if host == Host::Task && writer.disk().is_stalled() {
-            shared.note_busy(true);
-            while writer.disk().is_stalled() {
-                tokio::time::sleep(REST_AFTER).await;
-            }
+        if host == Host::Task {
+            let is_synced =
+                |request: &Request| !matches!(request, Request::Committed | Request::Truncate { .. });
+            let syncs = requests.iter().any(is_synced);
+            wait_for_simulated_disk(shared, writer.disk(), syncs).await;
         }
         // I12: the next start would not find what is written now.
         while let Some(file) = shared.loss() {
@@ -392,9 +397,7 @@ async fn write_requests(
                 ));
                 break;
             }
-            if shared.busy_for().is_zero() {
-                shared.note_busy(true);
-            }
+            shared.note_busy(true);
             tokio::time::sleep(LOST_PAUSE).await;
         }
         let gather = |requests: &mut Vec<Request>| {
@@ -404,6 +407,18 @@ async fn write_requests(
         if !writer.drain(&mut requests, gather) {
             return;
         }
+    }
+}
+
+/// Waits for as long as a simulated disk would block the writer. Such a disk cannot block the runtime.
+async fn wait_for_simulated_disk(shared: &Shared, disk: &dyn Disk, syncs: bool) {
+    shared.note_busy(true);
+    while disk.is_stalled() {
+        tokio::time::sleep(REST_AFTER).await;
+    }
+    let delay = disk.sync_delay();
+    if syncs && !delay.is_zero() {
+        tokio::time::sleep(delay).await;
     }
 }
 

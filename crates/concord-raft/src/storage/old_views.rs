@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::view_ages::ViewAges;
 use crate::blocking::Blocking;
 
 /// How long apply waits for local readers that read nothing. It then takes their views away.
@@ -128,6 +129,8 @@ fn allowance(room: u64, whole: u64, unread: u64) -> u64 {
 pub(crate) struct OldViews<V> {
     ledger: Mutex<Ledger<V>>,
     kept_bytes: watch::Sender<u64>,
+    /// The ages of all old views, also of those that are not counted here.
+    pub(crate) ages: ViewAges,
 }
 
 impl<V: 'static> OldViews<V> {
@@ -138,6 +141,7 @@ impl<V: 'static> OldViews<V> {
                 state_bytes: 0,
             }),
             kept_bytes: watch::Sender::new(0),
+            ages: ViewAges::default(),
         })
     }
 
@@ -154,9 +158,15 @@ impl<V: 'static> OldViews<V> {
         yields: Yields,
         plan: Option<MemoryPlan>,
     ) -> OldChunks {
+        // The chunks keep the data without the view, so a token that ends with them stands for it.
+        let token = Arc::new(());
+        self.ages.track(Arc::<()>::downgrade(&token));
+        let chunks = M::snapshot(view).inspect(move |_| {
+            let _kept = &token;
+        });
         let source = Arc::new(Source {
             work,
-            chunks: Mutex::new(Some(Box::new(M::snapshot(view)))),
+            chunks: Mutex::new(Some(Box::new(chunks))),
             read_bytes: AtomicU64::new(0),
         });
         let mut end: Option<Box<dyn FnOnce() + Send + Sync>> = None;

@@ -1,7 +1,7 @@
 //! A disk in memory that behaves as badly as a real one may. Data that was not synced can be lost in any combination
 //! of sectors, files can lose their names, and calls can fail.
 //!
-//! Not here: time. Calls take none. A stalled disk only tells the log to wait.
+//! Not here: time. Calls take none. A stalled or slow disk only tells the log to wait.
 //!
 //! The model: a write changes 512-byte sectors. Until the file is synced, a power cut keeps a random subset of them,
 //! and may keep a part of one. The length of a file is synced with it. [`Disk::sync_dir`] makes creations, renames
@@ -129,6 +129,12 @@ impl SimDisk {
         self.0.lock().is_stalled = true;
     }
 
+    /// Makes the log wait this long for each of its syncs. [`SimDisk::heal`] does not change that.
+    #[doc(hidden)]
+    pub fn delay_syncs(&self, delay: std::time::Duration) {
+        self.0.lock().sync_delay = delay;
+    }
+
     /// Clears all faults.
     pub fn heal(&self) {
         self.0.lock().heal();
@@ -235,6 +241,10 @@ impl Disk for SimDisk {
 
     fn is_stalled(&self) -> bool {
         self.0.lock().is_stalled
+    }
+
+    fn sync_delay(&self) -> std::time::Duration {
+        self.0.lock().sync_delay
     }
 }
 

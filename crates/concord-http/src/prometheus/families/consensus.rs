@@ -252,6 +252,16 @@ pub(super) static FAMILIES: &[Family] = &[
         read: |from, out| only(out, from.node().applied_entries.get()),
     },
     Family {
+        name: "oldest_view_age_seconds",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "How long a read, a snapshot or a backup has kept an outdated state in memory; 0 if none does",
+        read: |from, out| {
+            let age = from.raft().oldest_view_age().unwrap_or_default();
+            known(out, Some(age.as_secs_f64()))
+        },
+    },
+    Family {
         name: "log_sync_seconds",
         kind: Kind::Histogram,
         labels: &[],

@@ -168,6 +168,10 @@ impl Disk for LimitedDisk {
     fn is_stalled(&self) -> bool {
         self.disk.is_stalled()
     }
+
+    fn sync_delay(&self) -> std::time::Duration {
+        self.disk.sync_delay()
+    }
 }
 
 #[derive(Debug)]

@@ -13,6 +13,7 @@ mod replication;
 mod resources;
 mod routine;
 mod security;
+mod syncs;
 #[cfg(test)]
 mod tests;
 mod topology;
@@ -40,6 +41,7 @@ pub(super) use self::choice::choice;
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
 pub(super) use self::routine::spawn;
+pub(super) use self::syncs::slow_syncs_ms;
 use self::topology::OtherCluster;
 pub(super) use self::topology::other_clusters;
 pub(super) use self::trials::{Occasion, trials};
@@ -188,6 +190,7 @@ struct Answers {
     other_clusters: Option<Vec<OtherCluster>>,
     choice: Option<Choice>,
     clocks: Option<Clocks>,
+    slow_syncs_ms: Option<u64>,
 }
 
 /// Asks for the trials first, so that the figures include what they have found.
@@ -201,12 +204,13 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
     )
     .await;
     let left = ANSWER_TIMEOUT.saturating_sub(began.elapsed()).max(TRAVEL_TIMEOUT);
-    let (vitals, recovery, other_clusters, choice, clocks) = futures::join!(
+    let (vitals, recovery, other_clusters, choice, clocks, slow_syncs_ms) = futures::join!(
         ask(node, member, &Question::Vitals, left),
         ask(node, member, &Question::Recovery, left),
         ask(node, member, &Question::OtherClusters, left),
         ask(node, member, &Question::Choice, left),
         ask(node, member, &Question::Clocks, left),
+        ask(node, member, &Question::SlowSyncs, left),
     );
     Answers {
         vitals: match (vitals, &trials) {
@@ -219,6 +223,7 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
         other_clusters: other_clusters.ok(),
         choice: choice.ok(),
         clocks: clocks.ok(),
+        slow_syncs_ms: slow_syncs_ms.unwrap_or(None),
     }
 }
 
@@ -259,23 +264,11 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         other_clusters: Vec::new(),
         choices: Vec::new(),
         clocks: Vec::new(),
+        slow_syncs_ms: Vec::new(),
         queues: None,
     };
     for (member, answers) in members.into_iter().zip(answers) {
-        cluster
-            .other_clusters
-            .extend(answers.other_clusters.map(|others| (member.node_id, others)));
-        cluster
-            .choices
-            .extend(answers.choice.map(|choice| (member.clone(), choice)));
-        cluster
-            .recoveries
-            .extend(answers.recovery.map(|recovery| (member.clone(), recovery)));
-        cluster
-            .clocks
-            .extend(answers.clocks.map(|clocks| (member.clone(), clocks)));
-        cluster.trials.push((member.clone(), answers.trials));
-        cluster.members.push((member, answers.vitals));
+        cluster.add_answers(member, answers);
     }
     cluster.queues = queues::look(node, &cluster).await;
     let findings = directory::complete(node, cluster.findings()).await;
@@ -290,6 +283,23 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
     };
     routine::record(node, &health);
     health
+}
+
+impl checks::Cluster {
+    fn add_answers(&mut self, member: MemberStatus, answers: Answers) {
+        self.other_clusters
+            .extend(answers.other_clusters.map(|others| (member.node_id, others)));
+        self.choices
+            .extend(answers.choice.map(|choice| (member.clone(), choice)));
+        self.recoveries
+            .extend(answers.recovery.map(|recovery| (member.clone(), recovery)));
+        self.clocks
+            .extend(answers.clocks.map(|clocks| (member.clone(), clocks)));
+        self.slow_syncs_ms
+            .extend(answers.slow_syncs_ms.map(|took| (member.clone(), took)));
+        self.trials.push((member.clone(), answers.trials));
+        self.members.push((member, answers.vitals));
+    }
 }
 
 fn figures(cluster: &checks::Cluster) -> Vec<MemberFigures> {

@@ -82,6 +82,11 @@ impl CopyDetector {
         }
     }
 
+    /// Waits until no file is being written, so that the data directory can be released.
+    pub(crate) async fn files_written(&self) {
+        self.terms.written().await;
+    }
+
     /// Stops the node if a leader's entries contradict the entries committed here.
     pub(crate) fn check_entries<M: Machine>(
         &self,

@@ -10,7 +10,9 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use super::apply_reader::Stubs;
 use super::commit_pace::News;
 use super::copy_detector::CopyDetector;
+use super::vote_sync::VoteSync;
 use crate::consensus::sole_voter::SoleVoter;
+use crate::mutants::mutant;
 use crate::observe::Watching;
 use crate::runtime::without_library_events;
 use crate::storage::log::LogStore;
@@ -27,6 +29,9 @@ pub(crate) struct GatedLog {
     history: Arc<CopyDetector>,
     news: Arc<News>,
     tasks: TaskGroup,
+    vote_sync: Arc<VoteSync>,
+    /// The term of the last vote that this process has synced.
+    synced_term: Option<u64>,
 }
 
 impl GatedLog {
@@ -37,6 +42,7 @@ impl GatedLog {
         history: &Arc<CopyDetector>,
         news: &Arc<News>,
         tasks: &TaskGroup,
+        vote_sync: &Arc<VoteSync>,
     ) -> Self {
         Self {
             log,
@@ -45,6 +51,8 @@ impl GatedLog {
             history: Arc::clone(history),
             news: Arc::clone(news),
             tasks: tasks.clone(),
+            vote_sync: Arc::clone(vote_sync),
+            synced_term: None,
         }
     }
 }
@@ -62,7 +70,15 @@ impl<M: Machine> RaftLogStorage<TypeConfig<M>> for GatedLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.gate.voting(vote);
-        RaftLogStorage::<TypeConfig<M>>::save_vote(&mut self.log, vote).await
+        let term = vote.leader_id.term;
+        // I13: a node votes once in a term, and that vote is durable. This one only names the winner. Consensus stands
+        // still while it waits here, and a new leader would lose its quorum on a slow disk (ADR 138).
+        if vote.committed && self.synced_term == Some(term) && !mutant!("winner-waits-for-another-sync") {
+            return Ok(self.log.set_winner(*vote).await?);
+        }
+        self.vote_sync.run(self.log.set_vote(*vote)).await?;
+        self.synced_term = Some(term);
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {

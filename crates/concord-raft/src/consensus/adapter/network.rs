@@ -34,6 +34,7 @@ use super::append_stream::{self, AppendLink};
 use super::commit_pace::News;
 use super::retention::Retention;
 use super::snapshot_stream::Transfers;
+use super::vote_sync::{IN_ELECTION, VoteSync};
 use crate::blocking::Blocking;
 use crate::config::NodeConfig;
 use crate::consensus::message::raft::{
@@ -41,11 +42,16 @@ use crate::consensus::message::raft::{
     VoteRequest as VoteMessage,
 };
 use crate::consensus::message::{self, Body, Kind};
+use crate::mutants::mutant;
 use crate::ports::{Lane, PeerAddress, Transport, TransportError};
 use crate::storage::snapshot_store::SnapshotFile;
 use crate::types::{CommittedLeaderId, Membership, Peer, TypeConfig, Vote};
 
 pub(crate) use address_book::AddressBook;
+
+/// How long the answer to a vote request may take. The voter first syncs its vote, perhaps behind other writes. The wait
+/// delays no further election, and openraft ignores the answers of earlier ones.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates a client for each peer that openraft names.
 #[derive(Debug)]
@@ -54,6 +60,7 @@ pub(crate) struct Network<M> {
     book: Arc<AddressBook>,
     news: Arc<News>,
     retention: Arc<Retention>,
+    vote_sync: Arc<VoteSync>,
     blocking: Blocking,
     /// How long the answer to a heartbeat may take. openraft proposes less than one interval. On a slow network all answers
     /// would then come too late, and a working leader would lose leadership.
@@ -67,6 +74,7 @@ impl<M> Network<M> {
         book: &Arc<AddressBook>,
         news: &Arc<News>,
         retention: &Arc<Retention>,
+        vote_sync: &Arc<VoteSync>,
         config: &NodeConfig,
     ) -> Self {
         Self {
@@ -74,6 +82,7 @@ impl<M> Network<M> {
             book: Arc::clone(book),
             news: Arc::clone(news),
             retention: Arc::clone(retention),
+            vote_sync: Arc::clone(vote_sync),
             blocking: Blocking::new(config.host),
             heartbeat_timeout: config.timing.election_min * 3 / 5,
             machine: PhantomData,
@@ -89,6 +98,7 @@ impl<M> Network<M> {
             book: Arc::clone(&self.book),
             news: Arc::clone(&self.news),
             retention: Arc::clone(&self.retention),
+            vote_sync: Arc::clone(&self.vote_sync),
             blocking: self.blocking,
             heartbeat_timeout: self.heartbeat_timeout,
             link: None,
@@ -125,6 +135,7 @@ pub(crate) struct PeerClient<M> {
     book: Arc<AddressBook>,
     news: Arc<News>,
     retention: Arc<Retention>,
+    vote_sync: Arc<VoteSync>,
     blocking: Blocking,
     heartbeat_timeout: Duration,
     /// The open append stream, which is reused by later sessions.
@@ -191,16 +202,14 @@ impl<M: Machine> PeerClient<M> {
         &self,
         kind: Kind,
         request: VoteRequest<TypeConfig<M>>,
-        option: RPCOption,
+        timeout: Duration,
     ) -> Rpc<M, VoteResponse<TypeConfig<M>>> {
         let request = VoteMessage {
             vote: request.vote,
             last: request.last_log_id,
             transfer: request.leadership_transfer_from.is_some(),
         };
-        let answer: VoteAnswer = self
-            .call(message::encode(kind, &request), option.soft_ttl())
-            .await?;
+        let answer: VoteAnswer = self.call(message::encode(kind, &request), timeout).await?;
         Ok(VoteResponse::new(answer.vote, answer.last, answer.granted))
     }
 }
@@ -313,7 +322,11 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
         request: VoteRequest<TypeConfig<M>>,
         option: RPCOption,
     ) -> Rpc<M, VoteResponse<TypeConfig<M>>> {
-        self.ask_vote(Kind::Vote, request, option).await
+        if mutant!("late-vote-is-dropped") {
+            return self.ask_vote(Kind::Vote, request, option.soft_ttl()).await;
+        }
+        let timeout = VOTE_TIMEOUT.max(option.soft_ttl());
+        self.ask_vote(Kind::Vote, request, timeout).await
     }
 
     // The default implementation grants every pre-vote without asking, which would defeat its purpose.
@@ -322,7 +335,10 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
         request: VoteRequest<TypeConfig<M>>,
         option: RPCOption,
     ) -> Rpc<M, VoteResponse<TypeConfig<M>>> {
-        self.ask_vote(Kind::PreVote, request, option).await
+        if self.vote_sync.blocks_pre_votes() {
+            return Err(unreachable::<M>(IN_ELECTION));
+        }
+        self.ask_vote(Kind::PreVote, request, option.soft_ttl()).await
     }
 
     async fn transfer_leader(

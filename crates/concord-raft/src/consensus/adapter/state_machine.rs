@@ -50,6 +50,7 @@ use crate::storage::log::LogReader;
 use crate::storage::old_views::{OldChunks, OldViews, Yields};
 use crate::storage::removed_ids::{Record, RemovedIds};
 use crate::storage::snapshot_store::{SnapshotFile, SnapshotStore};
+use crate::storage::view_ages::WeakView;
 use crate::storage_error::StorageError;
 use crate::tasks;
 use crate::types::{
@@ -213,6 +214,8 @@ pub(crate) struct StateMachine<M: Machine> {
     applied: Option<LogId>,
     membership: StoredMembership,
     publisher: Publisher<M::View>,
+    /// Lives as long as the published view.
+    published: Option<WeakView>,
     deadline: Arc<Deadline>,
     removed_ids: Arc<RemovedIds>,
     sole_voter: Arc<SoleVoter>,
@@ -312,6 +315,7 @@ impl<M: Machine> StateMachine<M> {
             applied: None,
             membership: StoredMembership::default(),
             publisher,
+            published: None,
             deadline,
             removed_ids,
             sole_voter,
@@ -549,7 +553,11 @@ impl<M: Machine> StateMachine<M> {
         self.files.store.note_state_bytes(size_bytes);
         self.old_views
             .count(&view, size_bytes.unwrap_or(0), burst.bytes as u64);
+        let replaced = std::mem::replace(&mut self.published, M::downgrade_view(&view));
         self.publisher.publish(view, applied, clock);
+        if let Some(replaced) = replaced {
+            self.old_views.ages.track(replaced);
+        }
         self.sole_voter.published(self.applied, &self.membership);
         for (responder, replies) in burst.waiting.drain(..) {
             responder.send(replies);

@@ -20,6 +20,7 @@ use crate::consensus::adapter::gated_log::GatedLog;
 use crate::consensus::adapter::network::{AddressBook, Network};
 use crate::consensus::adapter::serve::{Raft, SnapshotInbox};
 use crate::consensus::adapter::state_machine::{Deadline, Files, StateMachine};
+use crate::consensus::adapter::vote_sync::VoteSync;
 use crate::consensus::checksum::Checksums;
 use crate::consensus::interface::{Leadership, Publisher};
 use crate::consensus::leader_contact::LeaderContact;
@@ -95,8 +96,18 @@ pub(crate) async fn start<M: Machine>(
     let (log, log_handle, machine) = read_back(config, directory, ports, machine, stop).await?;
     let (book, news) = (Arc::new(AddressBook::default()), Arc::new(News::default()));
     let (tasks, old_views) = (TaskGroup::new(draw_seed(ports)), machine.old_views());
-    let log = GatedLog::new(log, &sole_voter, watching.clone(), &opened.history, &news, &tasks);
-    let network = Network::<M>::new(&ports.transport, &book, &news, backlog.retention(), config);
+    let vote_sync = Arc::new(VoteSync::new(&config.timing));
+    let (history, retention) = (&opened.history, backlog.retention());
+    let log = GatedLog::new(
+        log,
+        &sole_voter,
+        watching.clone(),
+        history,
+        &news,
+        &tasks,
+        &vote_sync,
+    );
+    let network = Network::<M>::new(&ports.transport, &book, &news, retention, &vote_sync, config);
     let raft = build(config, node_id, &tasks, (network, log, machine), stop).await?;
     let lifecycle = Lifecycle::new(identity.current().cluster_id.is_some(), directory.may_rejoin());
     let engine = Arc::new(Engine {
@@ -115,6 +126,7 @@ pub(crate) async fn start<M: Machine>(
         tasks,
         news,
         votes: VoteGate::default(),
+        vote_sync,
         election_timer: parking_lot::Mutex::default(),
         lifecycle,
         log: log_handle.clone(),

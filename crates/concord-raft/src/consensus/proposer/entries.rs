@@ -50,8 +50,8 @@ pub(super) struct Entries<M: Machine> {
     /// Whether the next entry begins with this node's group. The sides alternate, so that neither can always take all
     /// the space.
     local_first: bool,
-    /// Whether the last entry was answered within [`QUICK`].
-    is_quick: bool,
+    /// How long the answer to the last entry has taken.
+    last_took: Option<Duration>,
     /// The requests of the last entry, or half of this number before it, whichever is more.
     recent_requests: usize,
 }
@@ -68,7 +68,7 @@ impl<M: Machine> Entries<M> {
             in_flight: VecDeque::new(),
             forwarded: VecDeque::new(),
             local_first: true,
-            is_quick: false,
+            last_took: None,
             recent_requests: 0,
         }
     }
@@ -94,16 +94,20 @@ impl<M: Machine> Entries<M> {
 
     /// Returns how many requests must wait before another entry is worth its cost, which is that of dozens of requests.
     ///
-    /// While entries are quick, requests lose little by waiting for the one in flight. With a slow disk or a far network,
-    /// a second entry begins at once. If the entry in flight is late, it begins at the next check of the deadlines.
+    /// While entries are quick, requests lose little by waiting for the one in flight. On a far network, a second
+    /// entry begins at once. If the entry in flight is late, it begins at the next check of the deadlines. While entries are
+    /// slow, it would take a sync for itself, and the requests behind it would wait for three (ADR 138).
     pub(super) fn requests_wanted(&self) -> usize {
         // Every node holds several copies of an entry in flight. So large requests take turns, from whichever node.
         if self.in_flight.iter().map(|entry| entry.bytes).sum::<usize>() >= limits::APPEND_IN_FLIGHT_BYTES {
             return usize::MAX;
         }
         let is_in_time = |entry: &Entry<M>| entry.began.elapsed() <= QUICK;
+        let is_quick = self.last_took.is_some_and(|took| took <= QUICK);
+        let is_slow = self.last_took.is_some_and(|took| took >= SLOW);
         match self.in_flight.len() {
-            1 if self.is_quick && self.in_flight.iter().all(is_in_time) => SECOND_ENTRY_REQUESTS,
+            1 if is_slow => WELL_FILLED_REQUESTS,
+            1 if is_quick && self.in_flight.iter().all(is_in_time) => SECOND_ENTRY_REQUESTS,
             0 | 1 => 1,
             limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
             _ => WELL_FILLED_REQUESTS,
@@ -197,7 +201,7 @@ impl<M: Machine> Entries<M> {
             return std::future::pending().await;
         };
         let outcome = (&mut oldest.outcome).await;
-        self.is_quick = oldest.began.elapsed() <= QUICK;
+        self.last_took = Some(oldest.began.elapsed());
         let groups = self
             .in_flight
             .pop_front()
@@ -242,6 +246,8 @@ pub(super) fn close<M: Machine>(groups: Vec<(Origin<M>, usize)>) {
 
 /// The longest time of an entry for which other requests wait.
 const QUICK: Duration = Duration::from_millis(4);
+/// The time of an entry that slow disks explain, and hardly a far network.
+pub(super) const SLOW: Duration = Duration::from_millis(500);
 /// The number of requests that justifies a second entry in flight while entries are quick.
 const SECOND_ENTRY_REQUESTS: usize = 32;
 /// The number of requests that justifies a third or fourth entry or group in flight.

@@ -90,6 +90,13 @@ impl Budget {
         oversize: true,
     };
 
+    /// The room of a further group, which must add little to the memory of the leader.
+    pub(super) const SMALL: Self = Self {
+        bytes: 128 << 10,
+        oversize: false,
+        ..Self::FULL
+    };
+
     /// Reserves space for a request of this size. Returns `false` if it does not fit.
     fn take(&mut self, request_bytes: usize) -> bool {
         if self.requests == 0 || (request_bytes > self.bytes && !self.oversize) {

@@ -24,7 +24,6 @@ use super::time::{LeaderTime, Mark, Moment};
 use crate::config::StartRules;
 use crate::consensus::interface::{AppendError, Consensus, LeaderRef, Leadership, Views};
 use crate::consensus::request_queue;
-use crate::consensus::sole_voter::SoleVoter;
 use crate::deadline_timer::DeadlineTimer;
 use crate::limits;
 use crate::mutants::mutant;
@@ -118,12 +117,13 @@ pub(super) struct Task<M: Machine, C> {
     views: Views<M::View>,
     started: Instant,
     time: LeaderTime,
-    sole_voter: Arc<SoleVoter>,
     /// Whether this node proposes entries without requests.
     has_ticks: bool,
     request_buffer: Vec<Pending<M::Reply>>,
     forwarded_buffer: Vec<ForwardedGroup<M>>,
     last_entry_at: Instant,
+    /// When the last group was sent to another leader.
+    last_group_at: Instant,
     /// Set when another node opens a stream to this one.
     has_new_stream: Arc<AtomicBool>,
     awake_until: Instant,
@@ -163,7 +163,6 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         let now = Instant::now();
         let views = consensus.views();
         Self {
-            sole_voter: consensus.sole_voter(),
             consensus,
             transport: Arc::clone(&ports.transport),
             clock: Arc::clone(&ports.clock),
@@ -188,6 +187,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             request_buffer: Vec::new(),
             forwarded_buffer: Vec::with_capacity(TAKE_AT_ONCE),
             last_entry_at: now,
+            last_group_at: now,
             has_new_stream,
             awake_until: now,
             next_sweep_at: now,
@@ -380,7 +380,6 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     }
 
     fn look_at_the_time(&mut self) {
-        self.time.is_sole_voter = self.sole_voter.decides();
         if self.has_new_stream.swap(false, Ordering::Relaxed) {
             self.awake_until = Instant::now() + AWAKE;
         }
@@ -600,16 +599,27 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         }
     }
 
+    /// Returns the room of the next group to the leader, if one is due.
+    fn next_group_budget(&self, now: Instant) -> Option<Budget> {
+        let unsent = self.session.unsent();
+        if unsent >= self.group_requests_wanted() {
+            return Some(Budget::FULL);
+        }
+        // The leader is slow. Requests that waited here for its answer would miss its next entry, and with it a whole sync.
+        let is_late = unsent > 0 && now.duration_since(self.last_group_at) >= entries::SLOW;
+        let has_room = self.session.groups_in_flight() < limits::FORWARDED_GROUPS_PER_PEER_MAX;
+        (is_late && has_room).then_some(Budget::SMALL)
+    }
+
     fn send_groups(&mut self) {
         let now = Instant::now();
-        while self.session.unsent() >= self.group_requests_wanted()
+        while let Some(mut budget) = self.next_group_budget(now)
             && let Route::Connected(link) = &mut self.route
         {
             if link.outbox.is_some() {
                 return;
             }
             let entropy = &*self.entropy;
-            let mut budget = Budget::FULL;
             let Some(group) = self
                 .session
                 .next_group(&mut budget, now, || fresh_session(entropy))
@@ -618,6 +628,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             };
             link.outbox = Some(frame::encode_group(&group));
             self.reach.sent(now);
+            self.last_group_at = now;
             self.send_outbox();
         }
     }

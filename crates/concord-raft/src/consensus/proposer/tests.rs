@@ -144,6 +144,31 @@ async fn a_second_entry_waits_for_more_requests_only_while_entries_are_quick() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn all_requests_behind_a_slow_entry_share_the_next_one() {
+    let node = TestNode::alone();
+    applied(node.propose("first", SECOND).await.unwrap());
+    node.consensus.set_mode(Mode::Hold);
+    let timed = node.propose("timed", SECOND * 5);
+    sleep(SECOND).await;
+    node.consensus.release();
+    applied(timed.await.unwrap());
+
+    let mut callers = Vec::new();
+    for n in 0..5 {
+        callers.push(node.propose(format!("{n}"), SECOND * 5));
+        sleep(SECOND / 5).await;
+        assert_eq!(node.consensus.held(), 1);
+    }
+    let before = node.consensus.log.filled_entries().len();
+    node.consensus.set_mode(Mode::Apply);
+    node.consensus.release();
+    for caller in callers {
+        applied(caller.await.unwrap());
+    }
+    assert_eq!(node.consensus.log.filled_entries().len(), before + 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_requests_are_divided_among_entries_and_none_stays_behind() {
     for (count, expected) in [
         (511, &[511][..]),

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Wall clocks can jump or be wrong, but uptime is monotonic. A change of leader or an adjusted clock therefore
-//! neither ends a lease early nor prolongs it. The replicated clock is set forward to a wall clock only after the
+//! ends no lease early. The replicated clock is set forward to a wall clock only after the
 //! whole cluster was stopped, when no node has measured the time. That jump extends all leases, unless none of their
 //! holders can be alive. ADR 24 gives the reasons. A clock that is ahead of the wall clock is set forward by the time
 //! since the stop, if the node knows that (ADR 128).
@@ -22,6 +22,8 @@ use concord_core::limits::sole_voter_rest_ms;
 
 /// The largest difference between two clocks that count as equal.
 const FAR: Millis = Millis::new(1_000);
+/// The largest difference that is not logged. A new leader can be late by a rest or a slow sync, although all clocks are right.
+const REPORTED: Millis = Millis::new(5_000);
 /// The time in which the replicated clock is corrected by at most a millisecond. So it runs at most 1 % faster or slower
 /// than real time.
 const STEP: Duration = Duration::from_millis(100);
@@ -32,8 +34,8 @@ const OUTAGE: Millis = Millis::new(3_000);
 const TICK: Millis = Millis::new(100);
 /// The longest time between entries while something can expire.
 const REST_MAX: Millis = Millis::new(300_000);
-/// The clock rests for this part of the time until the first deadline. A new leader can be late by one rest, and its
-/// correction of 1 % then makes up for that before the deadline.
+/// The clock rests at least for this part of the time until the first deadline. If a new leader is late by such a rest, its
+/// correction of 1 % makes up for that before the deadline.
 const REST_PART: u64 = 200;
 
 /// A time, and this node's uptime at that time.
@@ -113,8 +115,6 @@ pub(super) struct LeaderTime {
     /// How far the replicated clock was ahead of the wall clock before that time.
     ahead: Millis,
     is_far: bool,
-    /// Whether this node is the only voter.
-    pub(super) is_sole_voter: bool,
 }
 
 impl LeaderTime {
@@ -170,13 +170,8 @@ impl LeaderTime {
     /// Returns how long the log may go without an entry after the last one.
     fn rest(&self, deadline: Timestamp) -> Millis {
         let left = deadline.since(self.latest).get();
-        // No other node can become the leader and be late by a rest (ADR 118).
-        let alone = if self.is_sole_voter {
-            sole_voter_rest_ms(left)
-        } else {
-            0
-        };
-        Millis::new(alone.max(left / REST_PART)).clamp(TICK, REST_MAX)
+        // A new leader can be late by one rest, which prolongs leases and never shortens them (ADR 118).
+        Millis::new(sole_voter_rest_ms(left).max(left / REST_PART)).clamp(TICK, REST_MAX)
     }
 
     /// Returns whether the first deadline is so distant that no entry is due yet.
@@ -271,7 +266,7 @@ impl LeaderTime {
     /// Logs when the clocks start to differ, and when they agree again.
     fn report(&mut self, wall: Timestamp) {
         let (ahead, behind) = (wall.since(self.latest), self.latest.since(wall));
-        let is_far = ahead.max(behind) > FAR;
+        let is_far = ahead.max(behind) > REPORTED;
         if std::mem::replace(&mut self.is_far, is_far) == is_far {
             return;
         }

@@ -38,6 +38,8 @@ pub(super) struct Shared {
     opened: Instant,
     /// When the current write began: the microseconds since `opened`, plus one. 0 while nothing is written.
     busy_since: AtomicU64,
+    /// How long the last two writes with a sync took, in microseconds.
+    last_syncs: [AtomicU64; 2],
     /// The space that must stay free on the disk when a segment is created in advance.
     kept_free_bytes: AtomicU64,
     /// The lock of the data directory, until the writer has ended.
@@ -59,6 +61,7 @@ impl Shared {
             has_damage: AtomicBool::new(false),
             opened: Instant::now(),
             busy_since: AtomicU64::new(0),
+            last_syncs: Default::default(),
             kept_free_bytes: AtomicU64::new(0),
             lock: Mutex::default(),
             stats: LogStats::default(),
@@ -122,10 +125,30 @@ impl Shared {
         is_lost.then(|| self.lost.lock().clone())?
     }
 
-    /// Records that a write begins or has ended.
+    /// Records that a write begins or has ended. A write that has waited for the disk began with that wait.
     pub(super) fn note_busy(&self, is_busy: bool) {
-        let since = if is_busy { self.micros_open() + 1 } else { 0 };
-        self.busy_since.store(since, Ordering::Relaxed);
+        if !is_busy {
+            self.busy_since.store(0, Ordering::Relaxed);
+        } else if self.busy_since.load(Ordering::Relaxed) == 0 {
+            self.busy_since.store(self.micros_open() + 1, Ordering::Relaxed);
+        }
+    }
+
+    /// Records that the current write has completed a sync.
+    pub(super) fn note_synced(&self) {
+        let [last, before] = &self.last_syncs;
+        let took = (self.micros_open() + 1).saturating_sub(self.busy_since.load(Ordering::Relaxed));
+        before.store(last.load(Ordering::Relaxed), Ordering::Relaxed);
+        last.store(took, Ordering::Relaxed);
+    }
+
+    /// Returns the shorter time of the last two writes with a sync, so that a single stall does not count.
+    pub(super) fn sync_time(&self) -> Duration {
+        let [last, before] = self
+            .last_syncs
+            .each_ref()
+            .map(|took| took.load(Ordering::Relaxed));
+        Duration::from_micros(last.min(before))
     }
 
     /// Returns how long the current write has taken so far.

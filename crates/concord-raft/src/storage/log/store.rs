@@ -100,6 +100,15 @@ impl LogStore {
         }
     }
 
+    /// Saves the vote of the leader of a term whose vote is already durable. It is durable no later than the next append.
+    pub(crate) async fn set_winner(&mut self, vote: Vote) -> Result<(), StorageError> {
+        // A failure stops the log, which the next call reports.
+        let done: Done = Box::new(drop);
+        self.send(Request::Vote { vote, done }).await?;
+        self.reader.shared.state.lock().carried.vote = Some(vote);
+        Ok(())
+    }
+
     /// Records up to which entry the log is committed. This is not synced, so a restart may know an earlier entry.
     ///
     /// # Errors

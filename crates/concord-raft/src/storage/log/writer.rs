@@ -142,10 +142,14 @@ impl Writer {
     /// Handles one round: stores all requests and answers them in order.
     pub(super) fn drain(&mut self, requests: &mut Vec<Request>) {
         self.shared.note_busy(true);
+        let durable_before = self.durable;
         let stored = self.shared.check().and_then(|()| {
             let stored = self.store(requests);
             stored.inspect_err(|error| self.shared.fail(error.clone()))
         });
+        if self.durable != durable_before {
+            self.shared.note_synced();
+        }
         self.shared.note_busy(false);
         for request in requests.drain(..) {
             match request {

@@ -50,6 +50,8 @@ pub(super) struct Cluster {
     /// Whether the caller may see their names.
     pub(super) names_indexes: bool,
     pub(super) clocks: Vec<(MemberStatus, Clocks)>,
+    /// The members whose syncs are slow, each with the time of one sync.
+    pub(super) slow_syncs_ms: Vec<(MemberStatus, u64)>,
     /// `None`: the node that asks has no data at present.
     pub(super) queues: Option<Queues>,
 }
@@ -194,7 +196,10 @@ const CHECKS: [(&str, &[Answer], Evaluate); 22] = [
     ("indexes", &[], Cluster::indexes),
     ("queues", &[], Cluster::queues),
     ("alarms", &[Answer::Vitals, Answer::Trials], Cluster::alarms),
-    ("disk", &[Answer::Vitals], Cluster::disk),
+    ("disk", &[Answer::Vitals], |cluster, check| {
+        cluster.slow_syncs(check);
+        cluster.disk(check);
+    }),
     ("files", &[Answer::Vitals, Answer::Trials], Cluster::files),
     (
         "certificates",

@@ -90,7 +90,7 @@ impl Cluster {
             None => check.add(
                 Unavailable,
                 format!("{count}, but node {own} knows no leader"),
-                "an election takes a few seconds; if this lasts, read the logs of the voters",
+                self.election_advice(),
             ),
             Some(leader) => self.commits(check, leader, &count),
         }
@@ -106,7 +106,7 @@ impl Cluster {
             Some(Err(reason)) => check.add(
                 Unavailable,
                 format!("{count}, but node {leader} leads and completes no write: {reason}"),
-                "see the checks connections, lag and files; check the disks of the voters, and that their links carry \
+                "see the checks connections, disk, lag and files; check the disks of the voters, and that their links carry \
                  large messages",
             ),
             Some(Ok(Some(_))) if !is_full => {

@@ -41,6 +41,7 @@ fn healthy() -> Cluster {
         indexes: Some(Vec::new()),
         names_indexes: true,
         clocks: (1..=4).map(|id| (member(id).0, Clocks::default())).collect(),
+        slow_syncs_ms: Vec::new(),
         queues: Some(crate::metrics::Queues::default()),
         comparison: Some(compared([7; 4])),
         recoveries: (1..=4).map(|id| (member(id).0, Recovery::default())).collect(),
@@ -98,6 +99,20 @@ fn fewer_voters_than_wanted_are_a_warning() {
         problems(|cluster| cluster.voters_wanted = Some(5)),
         [("quorum", Warning, 0)]
     );
+}
+
+#[test]
+fn slow_syncs_are_a_warning_and_explain_a_missing_leader() {
+    let slow = vec![(MemberStatus::seat(NodeId::new(3), true, None), 800)];
+    assert_eq!(
+        problems(|cluster| cluster.slow_syncs_ms.clone_from(&slow)),
+        [("disk", Warning, 3)]
+    );
+    let mut cluster = healthy();
+    cluster.slow_syncs_ms = slow;
+    cluster.leader = None;
+    let quorum = cluster.findings().remove(0);
+    assert!(quorum.advice.unwrap().contains("see the check disk"));
 }
 
 #[test]

@@ -3,9 +3,12 @@
 //! For every term, each node records the first and the last entry that it saw committed. It writes the file when the
 //! term changes. A term that is missing from the file is unknown and proves nothing. [`super::origin`] uses this
 //! data.
+//!
+//! The write takes two syncs. Consensus waits only briefly for it: a new leader that stands still loses its quorum.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -16,6 +19,7 @@ use crate::ports::Disk;
 use crate::storage::identity::TERMS;
 use crate::storage::small_file::{self, Kind};
 use crate::storage_error::StorageError;
+use crate::tasks::spawn_alone;
 use crate::types::LogId;
 
 const KIND: Kind = Kind {
@@ -25,6 +29,8 @@ const KIND: Kind = Kind {
 };
 /// The number of terms kept. Older ones are dropped.
 const TERMS_MAX: usize = 4_096;
+/// How long consensus waits for a write of the file. After that, the write continues in the background.
+const WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// Committed entries of one term. All entries from the first to the last belong to this term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +44,10 @@ struct Span {
 #[derive(Debug)]
 pub(crate) struct Terms {
     spans: Mutex<Vec<Span>>,
+    /// The newest content of the file, until a write begins with it.
+    unwritten: Arc<Mutex<Option<Vec<u8>>>>,
+    /// Locked during a write.
+    writing: Arc<tokio::sync::Mutex<()>>,
     path: PathBuf,
     disk: Arc<dyn Disk>,
     blocking: Blocking,
@@ -69,6 +79,8 @@ impl Terms {
         };
         Ok(Self {
             spans: Mutex::new(spans),
+            unwritten: Arc::default(),
+            writing: Arc::default(),
             path,
             disk,
             blocking,
@@ -78,15 +90,37 @@ impl Terms {
     /// Records a committed entry. Writes the file if the entry is the first of its term.
     pub(super) async fn note(&self, committed: LogId) {
         let Some(body) = self.add(committed) else { return };
-        let (disk, path) = (Arc::clone(&self.disk), self.path.clone());
-        let written = self
-            .blocking
-            .run(move || small_file::write(&*disk, &path, KIND, &body))
-            .await;
-        if let Err(error) = written {
-            // The file helps other members to detect a loss. Nothing else depends on it.
-            tracing::warn!(%error, "cannot record the term of committed entries");
+        if self.unwritten.lock().replace(body).is_some() {
+            // A write that has not begun takes this content.
+            return;
         }
+        let mut write = Box::pin(self.write());
+        if tokio::time::timeout(WAIT_MAX, &mut write).await.is_err() {
+            spawn_alone(write);
+        }
+    }
+
+    /// Writes the newest content, after the write before it.
+    fn write(&self) -> impl Future<Output = ()> + Send + use<> {
+        let unwritten = Arc::clone(&self.unwritten);
+        let writing = Arc::clone(&self.writing);
+        let (disk, path, blocking) = (Arc::clone(&self.disk), self.path.clone(), self.blocking);
+        async move {
+            let _writing = writing.lock().await;
+            let Some(body) = unwritten.lock().take() else {
+                return;
+            };
+            let written = blocking.run(move || small_file::write(&*disk, &path, KIND, &body));
+            if let Err(error) = written.await {
+                // The file helps other members to detect a loss. Nothing else depends on it.
+                tracing::warn!(%error, "cannot record the term of committed entries");
+            }
+        }
+    }
+
+    /// Waits for the writes in the background. The lock is fair, so they come first.
+    pub(super) async fn written(&self) {
+        drop(self.writing.lock().await);
     }
 
     /// Adds a committed entry. Returns the new content of the file if it must be written.

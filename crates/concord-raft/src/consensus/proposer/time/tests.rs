@@ -318,9 +318,8 @@ fn a_rest_before_a_distant_deadline_is_no_outage() {
 
 /// A lease of ten seconds is renewed three times in that time.
 #[test]
-fn a_sole_voter_rests_between_renewals_and_still_notices_an_outage() {
+fn a_leader_rests_between_renewals_and_still_notices_an_outage() {
     let mut node = successor(NOON);
-    node.time.is_sole_voter = true;
     let mut entries = 0;
     for step in 0..330 {
         let uptime = Duration::from_millis(node.uptime_ms);
@@ -366,4 +365,27 @@ fn a_leader_that_is_late_by_a_rest_is_on_time_at_the_deadline() {
         }
     }
     assert!(node.wall.abs_diff(deadline.get()) <= 100, "{}", node.wall);
+}
+
+/// I25: the leader ends at any moment of its rest. Its successor has applied the last entry at once, or only at its election.
+#[test]
+fn a_change_of_leader_during_a_rest_prolongs_a_lease_by_at_most_two_seconds() {
+    const ELECTION: u64 = 1_300;
+    let deadline = NOON + 10 * SECOND;
+    for rested in [0, 700, 2 * SECOND] {
+        for applies_late in [false, true] {
+            let mut node = Node::new(NOON);
+            node.deadline = Some(Timestamp::new(deadline));
+            node.sees(if applies_late { NOON - HOUR } else { NOON }, true);
+            node.pass(rested + ELECTION);
+            node.sees(NOON, true);
+            node.leads(ELECTION);
+            while node.stamp() < deadline {
+                assert!(!node.resumes, "an election is no outage");
+                node.pass(100);
+            }
+            let latest = deadline + if applies_late { rested } else { 0 } + 100;
+            assert!((deadline..=latest).contains(&node.wall), "{rested} {}", node.wall);
+        }
+    }
 }

@@ -295,10 +295,9 @@ impl<M: Machine> Formation<M> {
         // The keeper may have renewed the claim since the survey.
         let before = self.claimed_record(before.claim).unwrap_or(before);
         let (engine, is_claimed) = (&self.engine, before.claim.is_some());
-        let (cluster_id, latest) = (
-            self.identity().cluster_id.unwrap_or_default(),
-            engine.views().load(),
-        );
+        let cluster_id = self.identity().cluster_id.unwrap_or_default();
+        let revision = engine.views().peek(|latest| M::revision_of(&latest.view));
+        let clock = engine.views().peek(|latest| M::clock_of(&latest.view));
         let is_new_epoch = !is_claimed && (before.state == State::Closed || cluster_id != before.cluster_id);
         let mut record = ClusterRecord {
             epoch: before.epoch + u64::from(is_new_epoch),
@@ -311,7 +310,7 @@ impl<M: Machine> Formation<M> {
             name: self.rules.cluster_name.clone(),
             cluster_id,
             log_epoch: engine.log.last().map(log_epoch),
-            revision: M::revision_of(&latest.view).get().max(before.revision),
+            revision: revision.get().max(before.revision),
             end: None,
             takeover_after: self.agreed_takeover(before.takeover_after),
             members: self.recorded_addresses(),
@@ -325,7 +324,7 @@ impl<M: Machine> Formation<M> {
                 former: before.cluster_id,
                 index: self.recovered_upto().map_or(0, |last| last.index),
                 revision: before.revision,
-                state_at_ms: M::clock_of(&latest.view).get(),
+                state_at_ms: clock.get(),
                 is_from_log: true,
             });
         }
