@@ -29,7 +29,7 @@ tests:
               severity: critical
             exp_annotations:
               summary: "concord has no leader with a majority"
-              description: "Writes wait until a majority of the voters run and reach each other."
+              description: "Writes wait until a majority of the voters run, reach each other, and have synced their votes. Check for slow disks too."
               runbook: "docs/operations/runbook.md#concordnoleader"
       - eval_time: 5m
         alertname: ConcordNotReady

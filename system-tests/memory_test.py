@@ -191,7 +191,7 @@ class Trial:
         """Sets up what the nodes need. `stack` ends after them."""
 
     def steps(self) -> list[Callable[[], str]]:
-        writes = [self.begin, self.largest_requests, self.restore, self.overwrites, self.catch_up]
+        writes = [self.begin, self.restart, self.largest_requests, self.restore, self.overwrites, self.catch_up]
         return [*writes, self.readers, self.watchers]
 
     def leader(self) -> Node:
@@ -535,7 +535,54 @@ class SlowApply(Trial):
         return "a follower has applied 384 MiB of the log"
 
 
-PARTS = {"requests": Trial, "bucket": SlowBucket, "tmpfs": FilesInMemory, "indexes": LargeIndexes, "apply": SlowApply}
+class RollingRestarts(Trial):
+    """Small values fill nine tenths of the store. All are replaced five times, each time after a rolling restart."""
+
+    BATCH = 500
+
+    def steps(self) -> list[Callable[[], str]]:
+        return [self.load, self.rounds]
+
+    def write_batch(self, node: Node, first: int) -> None:
+        items = [
+            {"key": f"small:{key:08}", "value": secrets.token_hex(200)} for key in range(first, first + self.BATCH)
+        ]
+        assert "code" not in (answer := node.send("POST", "/kv/bulk", {"operations": items})), answer
+
+    def load(self) -> str:
+        limit, leader = self.start(), self.leader()
+        while self.size()["data_bytes"] < limit * 9 // 10:
+            self.write_batch(leader, self.keys)
+            self.keys += self.BATCH
+        return f"{self.keys} keys fill 90 % of the store"
+
+    def rounds(self) -> str:
+        used = []
+        for _ in range(5):
+            for node in self.nodes:
+                node.process.terminate()
+                node.process.wait()
+                node.kill()
+                node.start(self.seeds)
+                self.wait("a ready node", lambda node=node: node.status().get("ready"))
+            leader = self.leader()
+            for first in range(0, self.keys, self.BATCH):
+                self.write_batch(leader, first)
+            for node in self.nodes:
+                self.wait("no old state", lambda node=node: node.metric("oldest_view_age_seconds") == 0)
+            used.append(max(node.peak_mib() for node in self.nodes))
+        assert max(used[2:]) <= max(used[:2]) * 1.15, used
+        return f"all keys are replaced five times, with peaks of {used} MiB"
+
+
+PARTS = {
+    "requests": Trial,
+    "bucket": SlowBucket,
+    "tmpfs": FilesInMemory,
+    "indexes": LargeIndexes,
+    "apply": SlowApply,
+    "restarts": RollingRestarts,
+}
 
 
 def request(line: str, body: bytes = b"") -> bytes:

@@ -14,6 +14,7 @@
     reason = "tests fail by panicking, and print what they measured"
 )]
 
+mod aging;
 mod chaos;
 mod crash;
 mod directory;
@@ -34,6 +35,8 @@ mod restores;
 mod self_repair;
 #[cfg(target_os = "linux")]
 mod shared;
+#[cfg(target_os = "linux")]
+mod slow_disks;
 mod slow_links;
 mod store_limit;
 mod watch;

@@ -22,6 +22,7 @@ pub(super) const TESTS: &[&str] = &[
     "cli::starts::the_start_with_rust_books_its_order_once_after_the_kill",
     "cli::tenants::",
     "cli::tls::",
+    "cluster::aging::",
     "cluster::chaos::",
     "cluster::crash::",
     "cluster::etcd_tools::",
@@ -35,6 +36,7 @@ pub(super) const TESTS: &[&str] = &[
     "cluster::recovery::",
     "cluster::self_repair::",
     "cluster::shared::",
+    "cluster::slow_disks::",
     "cluster::slow_links::",
     "cluster::store_limit::",
     "health::files::",
@@ -115,6 +117,7 @@ pub(super) const TESTS: &[&str] = &[
     "a_snapshot_is_safe_while_the_log_is_not_synced",
     "all_seeds_hold",
     "i29_no_job_is_lost_and_none_completes_twice_during_faults",
+    "slow_disks_end_no_service",
     "the_instances_survive_each_outage",
     "transactions_of_both_handles_are_serializable_during_faults",
 ];

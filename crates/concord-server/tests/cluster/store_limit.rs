@@ -8,6 +8,7 @@ use bytes::Bytes;
 use concord_server::client::{Client, ClientError, Request};
 use serde_json::{Value, json};
 
+use crate::cluster::aging::{self, Event, age};
 use crate::cluster::alone;
 use crate::process::{Cluster, Node, PATIENCE, eventually, ready, retry, run, status, succeeded};
 
@@ -26,8 +27,7 @@ fn start(node: &mut Node) {
 async fn three_nodes(roomy: usize) -> (Cluster, Client) {
     let mut cluster = Cluster::of(3);
     for node in &cluster.nodes {
-        // A follower that was away needs a snapshot.
-        node.settings("[snapshot]\nlog_entries_kept = 0\n");
+        node.settings(aging::SETTINGS);
     }
     cluster.nodes[roomy..].iter_mut().for_each(start);
     cluster.start_all();
@@ -112,6 +112,58 @@ async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes()
     delete(&client, &keys[2..52]).await;
     assert!(fill(&client, "b").await.len().abs_diff(52) <= 1);
     assert!(cluster.nodes.iter_mut().all(|node| node.ended().is_none()));
+}
+
+/// Returns the memory of a node without its program, in MiB.
+fn memory_mib(node: &Node) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid().as_raw_nonzero())).unwrap();
+    let kib = status.split("RssAnon:").nth(1).unwrap().split_whitespace().next();
+    kib.unwrap().parse::<u64>().unwrap() >> 10
+}
+
+#[tokio::test]
+async fn aged_nodes_with_a_full_store_survive_overwrites_of_all_keys() {
+    let _alone = alone().await;
+    let (mut cluster, client) = three_nodes(0).await;
+    let keys = fill(&client, "a").await;
+    age(&mut cluster, &[Event::Restart, Event::ReceivedSnapshot], start).await;
+    for key in &keys {
+        put(&client, key).await.unwrap();
+    }
+    age(&mut cluster, &[Event::LostQuorum], start).await;
+    assert!(cluster.nodes.iter_mut().all(|node| node.ended().is_none()));
+}
+
+#[tokio::test]
+async fn the_memory_of_deleted_data_returns_to_the_system() {
+    let _alone = alone().await;
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let client = patient(node);
+    let empty = memory_mib(node);
+    let keys: Vec<String> = (0..15_000).map(|n| format!("k{n}")).collect();
+    for part in keys.chunks(250).cycle().take(120) {
+        let item = |key| json!({ "key": key, "value": "x".repeat(2_700) });
+        let items: Vec<Value> = part.iter().map(item).collect();
+        let request = Request::post("/api/v1/kv/bulk").query("compress", Some(false));
+        send(&client, request.json(&json!({ "operations": items }))).await;
+    }
+    let full = memory_mib(node);
+    assert!(full > empty + 70, "{empty} MiB, and then {full}");
+    for part in keys.chunks(500) {
+        delete(&client, part).await;
+    }
+    let revision = status(&client).await.unwrap()["revision"].to_string();
+    printed(node, &["cluster", "compact", &revision]);
+    retry("the memory has returned", async || {
+        // The allocator returns memory while it works.
+        put(&client, "small").await.unwrap();
+        let revision = status(&client).await.unwrap()["revision"].to_string();
+        printed(node, &["cluster", "compact", &revision]);
+        let left = memory_mib(node);
+        (left < empty + 40).then_some(()).ok_or((empty, full, left))
+    })
+    .await;
 }
 
 /// The data stays at 2 MB, but many threads allocate and free its history.

@@ -143,6 +143,8 @@ pub(crate) enum Slowness {
     SkippedSnapshot,
     /// A follower with a stalled disk gets a snapshot and a new leader.
     QueuedSnapshot,
+    /// Some or all disks are slow for minutes.
+    SlowDisks,
 }
 
 impl Slowness {
@@ -154,6 +156,7 @@ impl Slowness {
             Self::LongQueue => "slow: long queue",
             Self::SkippedSnapshot => "slow: skipped snapshot",
             Self::QueuedSnapshot => "slow: queued snapshot",
+            Self::SlowDisks => "slow: disks",
         }
     }
 }
@@ -322,7 +325,7 @@ pub(crate) struct Plan {
 }
 
 /// The machine version of the last release.
-const LAST_RELEASED: MachineVersion = MachineVersion::SEVENTH;
+const LAST_RELEASED: MachineVersion = MachineVersion::EIGHTH;
 
 /// Returns the machine version of an earlier release. The first release has version 2, and each later one the next.
 fn released_version(seed: u64) -> MachineVersion {
@@ -478,13 +481,14 @@ impl Plan {
 
     /// Restricts the plan to one kind of slowness. The writes of the clients need a small part of a slow link.
     fn slow_down(&mut self) {
-        let (slowness, think_ms) = match self.seed / SPECIAL_EVERY % 6 {
+        let (slowness, think_ms) = match self.seed / SPECIAL_EVERY % 7 {
             0 => (Slowness::LargeEntry, 1_500),
             1 => (Slowness::LongSnapshot, 200),
             2 => (Slowness::StalledDisk, 400),
             3 => (Slowness::LongQueue, 1_500),
             4 => (Slowness::SkippedSnapshot, 400),
-            _ => (Slowness::QueuedSnapshot, 200),
+            5 => (Slowness::QueuedSnapshot, 200),
+            _ => (Slowness::SlowDisks, 1_500),
         };
         self.slowness = Some(slowness);
         (self.nodes, self.spares, self.clients_per_node) = (3, 0, 1);
@@ -493,6 +497,10 @@ impl Plan {
         (self.workload.data, self.workload.has_election) = (Data::none(), false);
         (self.workload.weights, self.workload.remote_percent) = ([6, 0, 2, 1, 1, 1, 0], 0);
         (self.workload.think_ms, self.workload.burst) = (think_ms, 1);
+        if slowness == Slowness::SlowDisks {
+            self.nodes = if self.seed / SPECIAL_EVERY % 3 == 1 { 5 } else { 3 };
+            self.workload.patience = concord_core::options::REQUEST_TIMEOUT;
+        }
     }
 
     /// Restricts the plan to late answers, with many reads that begin shortly before the answers arrive.

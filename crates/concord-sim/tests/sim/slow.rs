@@ -1,4 +1,4 @@
-//! Runs with slow links or a stalled disk, and no other fault. The cluster must make progress while they last, and a node
+//! Runs with slow links, slow disks or a stalled disk, and no other fault. The cluster must make progress while they last, and a node
 //! that cannot serve must not be ready.
 
 use std::time::Duration;
@@ -33,6 +33,7 @@ pub(crate) fn run(world: &mut World, slowness: Slowness) -> Result<(), String> {
         Slowness::LongSnapshot => send_long_snapshot(world, &mut random),
         Slowness::SkippedSnapshot => world.skip_snapshot(),
         Slowness::QueuedSnapshot => world.queue_snapshot(),
+        Slowness::SlowDisks => world.slow_down_disks(),
         Slowness::StalledDisk => stall_disk(world, &mut random),
     }
 }

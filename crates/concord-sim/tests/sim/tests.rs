@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::parallel;
-use crate::plan::{Fault, Outage, Plan};
+use crate::plan::{Fault, Outage, Plan, Slowness};
 use crate::scenario::{self, Report};
 use crate::workload::data::Data;
 
@@ -234,6 +234,17 @@ fn a_snapshot_is_safe_while_the_log_is_not_synced() {
         totals.conclude();
         assert!(totals.marks.contains_key(mark), "{mark} never happened");
     }
+}
+
+/// The first two seeds with slow disks: syncs of 2 s on three nodes, and of 0.8 s on five.
+#[test]
+fn slow_disks_end_no_service() {
+    let is_slow = |plan: &Plan| plan.slowness == Some(Slowness::SlowDisks);
+    let mut totals = Totals::default();
+    for plan in (0..).map(Plan::from_seed).filter(is_slow).take(2) {
+        totals.add(&scenario::run(plan).unwrap_or_else(|violation| panic!("{violation}")));
+    }
+    totals.conclude();
 }
 
 /// I14, I26: the first seed of each outage.

@@ -10,6 +10,7 @@ mod faults;
 mod instances;
 mod outages;
 mod process;
+mod slow_disks;
 mod snapshot_races;
 mod strays;
 

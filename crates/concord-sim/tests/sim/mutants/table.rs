@@ -315,6 +315,26 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "Concord 0.2",
     ),
     mutant(
+        "late-vote-is-dropped",
+        "a candidate ignores the vote of a node with a slow disk",
+        "Concord 0.8",
+    ),
+    mutant(
+        "pre-vote-interrupts-a-slow-election",
+        "a node begins another election while the voters still sync their votes",
+        "Concord 0.8",
+    ),
+    mutant(
+        "winner-waits-for-another-sync",
+        "a new leader with a slow disk stands still, and loses its quorum",
+        "Concord 0.8",
+    ),
+    mutant(
+        "slow-leader-always-gives-up",
+        "a leader with a slow disk hands over to a voter that is as slow",
+        "Concord 0.8",
+    ),
+    mutant(
         "leader-remembers-entries-of-a-lost-directory",
         "a leader keeps the progress of a member that has returned without its data, so the member never catches up",
         "Raft dissertation §4.4",

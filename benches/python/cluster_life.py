@@ -1,0 +1,215 @@
+"""Measures nodes in their ordinary life: `python benches/python/cluster_life.py PROGRAM [--only PART]`.
+
+All nodes have the default timing. The part `slow-syncs` needs Linux and a C compiler.
+"""
+
+import argparse
+import contextlib
+import http.client
+import json
+import os
+import secrets
+import signal
+import socket
+import statistics
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+# No wait lasts longer.
+LIMIT_S = 180
+
+
+class Node:
+    """One process of `concord start`."""
+
+    def __init__(self, program: str, directory: Path, port: int, variables: dict[str, str]) -> None:
+        self.program = program
+        self.directory = directory
+        self.port = port
+        self.variables = variables
+        self.start()
+
+    def start(self) -> None:
+        command = [self.program, "start", "--data-dir", str(self.directory), "--http", f"127.0.0.1:{self.port}"]
+        with self.directory.with_suffix(".log").open("ab") as log:
+            self.process = subprocess.Popen(command, env=self.variables, stdout=log, stderr=log)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def fetch(self, method: str, path: str, body: object = None, timeout: float = LIMIT_S) -> bytes | None:
+        """Returns the body of a successful answer."""
+        text = None if body is None else json.dumps(body)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timeout)
+        with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
+            connection.request(method, path, text, {"content-type": "application/json"})
+            answer = connection.getresponse()
+            if answer.status < 300:
+                return answer.read()
+        return None
+
+    def status(self) -> dict[str, Any]:
+        answer = self.fetch("GET", "/api/v1/status")
+        return json.loads(answer)["data"] if answer else {}
+
+    def put(self) -> bool:
+        return self.fetch("PUT", "/api/v1/kv/key", {"value": secrets.token_hex(8)}) is not None
+
+    def syncs(self) -> int:
+        lines = (self.fetch("GET", "/metrics") or b"").decode().splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith("concord_log_sync_seconds_count "))
+
+    def memory_mib(self) -> float:
+        lines = Path(f"/proc/{self.process.pid}/status").read_text().splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith("RssAnon:")) / 1024
+
+
+def wait(what: str, condition: Callable[[], object]) -> float:
+    """Returns the seconds until a condition holds."""
+    began = time.monotonic()
+    while not condition():
+        if time.monotonic() - began > LIMIT_S:
+            raise TimeoutError(f"not within {LIMIT_S} s: {what}")
+        time.sleep(0.01)
+    return time.monotonic() - began
+
+
+def wait_until_ready(nodes: list[Node]) -> float:
+    return wait("all nodes are ready", lambda: all(node.status().get("ready") for node in nodes))
+
+
+def leader_of(nodes: list[Node]) -> Node:
+    return next(node for node in nodes if node.status().get("role") == "leader")
+
+
+def free_ports(count: int) -> list[int]:
+    with contextlib.ExitStack() as stack:
+        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
+
+
+@contextlib.contextmanager
+def cluster(program: str, count: int, variables: dict[str, str]) -> Iterator[list[Node]]:
+    """Starts new nodes, and waits until they are ready."""
+    ports = free_ports(2 * count)
+    peers = [f"127.0.0.1:{port}" for port in ports[count:]]
+    shared = {"CONCORD_PEERS_SECRET": secrets.token_hex(), "CONCORD_PEERS_SEEDS": ",".join(peers)}
+    with contextlib.ExitStack() as stack:
+        root = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        nodes = []
+        for number, peer in enumerate(peers):
+            own = shared | {"CONCORD_PEERS_LISTEN": peer} if count > 1 else {}
+            nodes.append(Node(program, root / f"node-{number}", ports[number], variables | own))
+            stack.callback(nodes[-1].kill)
+        wait_until_ready(nodes)
+        yield nodes
+
+
+def write_all(node: Node, keys: int) -> None:
+    for first in range(0, keys, 500):
+        items = [{"key": f"key:{key:028}", "value": secrets.token_hex(200)} for key in range(first, first + 500)]
+        if node.fetch("POST", "/api/v1/kv/bulk", {"operations": items}) is None:
+            raise RuntimeError("a write has failed")
+
+
+def memory_after_overwrite(program: str, restarts: bool) -> float:
+    keys = 300_000
+    with cluster(program, 1, {"CONCORD_LIMITS_MEMORY_BYTES": "512MiB"}) as [node]:
+        write_all(node, keys)
+        if node.fetch("POST", "/api/v1/cluster/snapshot") is None:
+            raise RuntimeError("the snapshot has failed")
+        if restarts:
+            node.kill()
+            node.start()
+            wait_until_ready([node])
+        write_all(node, keys)
+        # A snapshot under load keeps replaced values for a moment. This request waits for its end.
+        node.fetch("POST", "/api/v1/cluster/snapshot")
+        time.sleep(5)
+        return node.memory_mib()
+
+
+def memory(program: str) -> None:
+    plain = memory_after_overwrite(program, restarts=False)
+    restarted = memory_after_overwrite(program, restarts=True)
+    print(f"after an overwrite: {plain:.0f} MiB; with a restart {restarted:.0f} MiB, {restarted / plain:.2f} times")
+
+
+def replace_leader(nodes: list[Node], how: signal.Signals) -> float:
+    """Returns the seconds without writes after the leader has got this signal, and then restarts that node."""
+    leader = leader_of(nodes)
+    other = next(node for node in nodes if node is not leader)
+    leader.process.send_signal(how)
+    pause = wait("a write after the loss of the leader", other.put)
+    leader.kill()
+    leader.start()
+    wait_until_ready(nodes)
+    return pause
+
+
+def slow_syncs(program: str) -> None:
+    source = Path(__file__).parent.parent / "sync_delay.c"
+    for delay_ms in (400, 1_200, 2_000):
+        with tempfile.TemporaryDirectory() as folder:
+            library = os.path.join(folder, "sync_delay.so")
+            subprocess.run(
+                ["cc", "-shared", "-fPIC", f"-DDELAY_NS={delay_ms}000000L", source, "-o", library], check=True
+            )
+            began = time.monotonic()
+            with cluster(program, 3, {"LD_PRELOAD": library}) as nodes:
+                formed = time.monotonic() - began
+                leader = leader_of(nodes)
+                term = leader.status()["term"]
+                put = statistics.median(wait("a write", leader.put) for _ in range(7))
+                elections = leader.status()["term"] - term
+                pause = replace_leader(nodes, signal.SIGKILL)
+        print(
+            f"syncs of {delay_ms} ms: a new cluster is ready in {formed:.0f} s; a put takes {put:.1f} s, "
+            f"with {elections} elections; {pause:.1f} s without writes after a kill of the leader"
+        )
+
+
+def held_lock(program: str) -> None:
+    seconds = 30
+    with cluster(program, 3, {}) as nodes:
+        endpoints = ",".join(f"127.0.0.1:{node.port}" for node in nodes)
+        command = [program, "lock", "held", "--ttl", "10s", "--endpoints", endpoints, "--", "sleep", str(seconds + 8)]
+        with subprocess.Popen(command) as holder:
+            time.sleep(5)
+            before = [node.syncs() for node in nodes]
+            time.sleep(seconds)
+            rates = [(node.syncs() - first) / seconds for node, first in zip(nodes, before, strict=True)]
+        if holder.returncode != 0:
+            raise RuntimeError("the lock was lost")
+    print("syncs a second with one lock of 10 s:", ", ".join(f"{rate:.2f}" for rate in rates))
+
+
+def failover(program: str) -> None:
+    with cluster(program, 3, {}) as nodes:
+        for how in (signal.SIGKILL, signal.SIGSTOP):
+            pauses = []
+            for _ in range(7):
+                # A node that has just started does not vote yet.
+                time.sleep(2)
+                pauses.append(replace_leader(nodes, how))
+            print(f"without writes after {how.name}: {statistics.median(pauses):.2f} s, at most {max(pauses):.2f} s")
+
+
+PARTS = {"memory": memory, "slow-syncs": slow_syncs, "held-lock": held_lock, "failover": failover}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program")
+    parser.add_argument("--only", choices=PARTS, action="append", help="run only this part")
+    options = parser.parse_args()
+    for name in options.only or PARTS:
+        PARTS[name](os.path.abspath(options.program))
+
+
+if __name__ == "__main__":
+    main()
