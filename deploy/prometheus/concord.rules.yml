@@ -31,7 +31,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has no leader with a majority"
-          description: "Writes wait until a majority of the voters run and reach each other."
+          description: "Writes wait until a majority of the voters run, reach each other, and have synced their votes. Check for slow disks too."
           runbook: "docs/operations/runbook.md#concordnoleader"
       - alert: ConcordQuorumLost
         expr: |-
