@@ -124,7 +124,8 @@ fn a_snapshot_is_of_the_old_format_until_the_state_is_raised() {
 #[test]
 fn a_snapshot_of_a_newer_machine_is_refused_by_its_version() {
     let mut log = Log::new();
-    log.bytes(vec![raise_to(9)]);
+    let newer = MachineVersion::NEWEST.get() + 1;
+    log.bytes(vec![raise_to(newer)]);
     let chunk = snapshot(&log.view()).remove(0);
     // Every format begins with the machine version, so it can be read from an unsupported format too.
     let mut unknown = chunk.to_vec();
@@ -132,7 +133,7 @@ fn a_snapshot_of_a_newer_machine_is_refused_by_its_version() {
     for chunk in [chunk, Bytes::from(unknown)] {
         let mut restorer = Store::restorer();
         assert!(restorer.feed(&chunk).is_err());
-        assert_eq!(restorer.version().version, MachineVersion::new(9));
+        assert_eq!(restorer.version().version, MachineVersion::new(newer));
         assert_eq!(restorer.version().release, Release::new(7, 8, 9));
     }
 }

@@ -107,11 +107,11 @@ async fn a_follower_logs_the_leader_and_its_loss() {
     assert_eq!(
         logged,
         [
-            "10: found no leader since the start: writes wait until a majority of the voters reach each other",
+            "10: found no leader since the start: writes wait until a majority of the voters reach each other, and their disks have synced the votes",
             "61: node 2 leads the cluster, in term 7, after 61 s without a leader",
             "61: this node is ready",
             "70: node 3 leads the cluster, in term 7",
-            "82: lost the leader, node 3, and no other was elected: writes wait until a majority of the voters reach each other",
+            "82: lost the leader, node 3, and no other was elected: writes wait until a majority of the voters reach each other, and their disks have synced the votes",
             "95: node 3 leads the cluster, in term 7, after 15 s without a leader",
         ]
     );
