@@ -504,16 +504,20 @@ async fn keep(renewals: Renewals, id: LeaseId, ttl: Duration, asked: Instant, he
     let (concord, pause) = (renewals.concord(), ttl / 3);
     let mut next = asked + pause;
     let mut has_failed = false;
+    let mut timeout = pause;
     let ended = loop {
         renewals.wait_until(next).await;
         let began = clock::now(concord);
         let is_alive = held.borrow().until.is_some_and(|until| began < until);
-        let renewed = renew(concord, id, pause, has_failed && is_alive).await;
+        let renewed = renew(concord, id, timeout, has_failed && is_alive).await;
         has_failed = renewed.is_err();
         match renewed {
             Ok((lease, asked)) => {
                 held.send_replace(Renewal::new(lease, asked));
                 next = asked + pause;
+                // On slow disks, the next renewal can wait for one sync more. A new attempt would only wait behind it.
+                let took = clock::now(concord).saturating_duration_since(asked);
+                timeout = (took * 2).clamp(pause, ttl / 2);
             }
             Err(error) if error.kind() == ErrorKind::LeaseNotFound => break error,
             // The lease may still be alive for the rest of its time, and a cluster without a leader lets no lease

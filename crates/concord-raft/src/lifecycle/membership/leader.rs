@@ -485,14 +485,16 @@ impl<M: Machine> Members<M> {
         let moved = self.engine.until(|now| {
             (now.current_leader.is_some() && now.vote != metrics.vote) || now.running_state.is_err()
         });
-        match tokio::time::timeout(self.timing.election_max * 3, moved).await {
+        // An election takes two syncs. After a timeout, the caller would ask the new leader for another transfer.
+        let limit = self.timing.election_max * 3 + self.engine.log.sync_time() * 2;
+        match tokio::time::timeout(limit, moved).await {
             // Another node won the election, or this one won again because the target did not stand. The winner is asked next.
             Ok(_) if self.is_led_by(own) || to.is_some_and(|to| !self.is_led_by(to)) => {
                 Err(MembershipError::NoLeader)
             }
             Ok(_) => Ok(()),
             Err(_) => Err(MembershipError::OutcomeUnknown {
-                waited_ms: u64::try_from((self.timing.election_max * 3).as_millis()).unwrap_or(u64::MAX),
+                waited_ms: u64::try_from(limit.as_millis()).unwrap_or(u64::MAX),
             }),
         }
     }
