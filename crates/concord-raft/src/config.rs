@@ -181,7 +181,8 @@ impl Timing {
 /// Settings of the write-ahead log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// The size at which a segment is closed and the next one started. Default 64 MiB.
+    /// The size at which a segment is closed and the next one started. With the default of 64 MiB, a segment has an
+    /// eighth of the state, from 1 MiB up to that size.
     pub segment_bytes: u64,
 }
 
@@ -201,13 +202,15 @@ pub struct SnapshotConfig {
     pub after_entries: u64,
     /// A snapshot is also taken after this many bytes of entries, or after as many as the last snapshot has if that
     /// is more. This limits how much log a start must replay. A state that has halved, and has lost more than a quarter
-    /// of this size, also gets a snapshot. Default 64 MiB.
+    /// of this size, also gets a snapshot. With the default of 64 MiB, a smaller state gets its snapshot after as many
+    /// bytes as it has, from 8 MiB on.
     pub after_bytes: u64,
     /// The number of entries kept in the log although a snapshot covers them. A follower that was away briefly then
     /// needs no snapshot. Default 20,000.
     pub log_entries_kept: u64,
     /// The largest size of these entries in the log; one segment more is possible. For a follower that is
-    /// catching up, the leader keeps up to twice the size of the snapshot more. Default 128 MiB.
+    /// catching up, the leader keeps up to twice the size of the snapshot more. Default 128 MiB. While both limits have
+    /// their defaults, a member keeps at most the size of its snapshot for absent followers, and the only member nothing.
     pub log_bytes_kept: u64,
 }
 
@@ -218,6 +221,32 @@ impl Default for SnapshotConfig {
             after_bytes: 64 << 20,
             log_entries_kept: 20_000,
             log_bytes_kept: 128 << 20,
+        }
+    }
+}
+
+/// The sizes that the user has stated. The others are upper limits, below which the files follow the size of the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct StatedSizes {
+    /// [`LogConfig::segment_bytes`].
+    pub segment_bytes: bool,
+    /// [`SnapshotConfig::after_bytes`].
+    pub after_bytes: bool,
+    /// [`SnapshotConfig::log_entries_kept`] or [`SnapshotConfig::log_bytes_kept`].
+    pub log_kept: bool,
+}
+
+impl StatedSizes {
+    /// Returns the sizes that differ from their defaults.
+    pub fn of(log: LogConfig, snapshot: SnapshotConfig) -> Self {
+        let usual = SnapshotConfig::default();
+        Self {
+            segment_bytes: log != LogConfig::default(),
+            after_bytes: snapshot.after_bytes != usual.after_bytes,
+            log_kept: snapshot.log_entries_kept != usual.log_entries_kept
+                || snapshot.log_bytes_kept != usual.log_bytes_kept,
         }
     }
 }
@@ -323,6 +352,9 @@ pub struct StartRules {
     /// the replicated clock by itself.
     #[doc(hidden)]
     pub only_reads: bool,
+    /// The sizes that the user has stated. `None`: those that differ from their defaults.
+    #[doc(hidden)]
+    pub stated_sizes: Option<StatedSizes>,
 }
 
 impl StartRules {

@@ -12,6 +12,7 @@
 mod background;
 mod checksums;
 mod committed;
+mod disk_space;
 mod election_timer;
 mod epochs;
 mod file_check;
@@ -49,6 +50,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+#[doc(hidden)]
+pub use self::disk_space::DiskSpace;
 pub use self::snapshots::SnapshotError;
 pub use self::trials::CommitTrial;
 use crate::blocking::Blocking;
@@ -95,6 +98,7 @@ struct Inner<M: Machine> {
     /// Becomes true when proposals and reads must end.
     quit: watch::Sender<bool>,
     log: LogHandle,
+    disk_warning: disk_space::DiskWarning,
     lone_writes: lone_write::LoneWrites,
     lost_files: tokio::sync::Mutex<lost_files::LostFiles>,
     unread: Option<committed::Unread>,
@@ -203,6 +207,7 @@ impl<M: Machine> Node<M> {
                 server,
                 quit,
                 log: started.log,
+                disk_warning: disk_space::DiskWarning::default(),
                 lost_files,
                 unread: kept_bytes.map(committed::Unread::all),
                 clients: Mutex::new(clients),

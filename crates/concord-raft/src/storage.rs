@@ -11,6 +11,7 @@ pub(crate) mod old_views;
 pub(crate) mod removed_ids;
 #[cfg(any(test, feature = "test-util"))]
 pub mod sim_disk;
+pub(crate) mod sizes;
 pub(crate) mod small_file;
 pub mod snapshot_store;
 pub(crate) mod view_ages;

@@ -10,6 +10,7 @@
 )]
 
 mod discovery;
+mod disk_size;
 mod far;
 mod formation;
 mod full_disk;

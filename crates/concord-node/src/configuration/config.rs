@@ -25,6 +25,7 @@ mod gossip;
 mod http;
 pub(crate) mod interface;
 mod second_secret;
+mod sizes;
 mod tls;
 
 use std::path::PathBuf;
@@ -45,6 +46,7 @@ pub use self::founder::Founder;
 pub use self::gossip::GossipSettings;
 pub use self::http::HttpConfig;
 use self::interface::Interface;
+use self::sizes::SizeOrigins;
 pub(crate) use self::tls::peer_tls;
 pub use self::tls::{TlsNames, open_tls};
 pub use crate::configuration::settings::error::{ConfigError, ConfigErrorKind, Place};
@@ -211,6 +213,7 @@ pub struct Config {
     /// Removes the data directory after the node has stopped.
     pub(crate) temporary: Option<Arc<Temporary>>,
     pub(crate) standing: Standing,
+    pub(crate) size_origins: SizeOrigins,
 }
 
 /// The peer listener and how to find other nodes.
@@ -282,7 +285,7 @@ pub struct TimingConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogConfig {
-    /// Size of one segment file, in bytes.
+    /// Size of one segment file, in bytes. With the default, a segment has an eighth of the state, from 1 MiB up to that.
     pub segment_bytes: u64,
 }
 
@@ -294,12 +297,14 @@ pub struct SnapshotConfig {
     /// larger than `after_bytes`.
     pub after_entries: u64,
     /// Takes a snapshot when entries of this many bytes follow the last one, or of the size of the last one if that is
-    /// larger.
+    /// larger. With the default, a smaller state gets its snapshot after as many bytes as it has, from 8 MiB on.
     pub after_bytes: u64,
     /// The number of log entries to keep although a snapshot covers them. A node that was away briefly then needs no
     /// snapshot.
     pub log_entries_kept: u64,
     /// The largest size of these entries, in bytes. The log may exceed it by twice the snapshot while a follower catches up.
+    /// While both limits have their defaults, a member keeps at most the size of its snapshot for absent followers, and a
+    /// node without peers nothing.
     pub log_bytes_kept: u64,
 }
 
@@ -377,6 +382,7 @@ impl Config {
             interfaces: Vec::new(),
             temporary: None,
             standing: Standing::default(),
+            size_origins: SizeOrigins::default(),
         }
     }
 

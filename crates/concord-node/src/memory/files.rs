@@ -51,6 +51,7 @@ impl FilesInMemory {
         let memory_bytes = Self::memory_with_files(config)?;
         let node_bytes = node_bytes(memory_bytes);
         let files_bytes = memory_bytes - node_bytes;
+        config.fix_stated_sizes();
         let (log, snapshot) = (&mut config.log, &mut config.snapshot);
         log.segment_bytes = log
             .segment_bytes

@@ -95,6 +95,7 @@ impl<M: Machine> Inner<M> {
         status
             .warnings
             .extend(self.lost_log().or(disk_stalled_ms.map(stalled_disk::describe)));
+        status.warnings.extend(self.disk_warning.current());
         status.warnings.extend(self.members.warnings(record.as_ref()));
         let of_others = self.warnings_of_other_clusters(&status);
         status.warnings.extend(of_others);

@@ -1,8 +1,9 @@
 //! Decides when a node takes snapshots, and how much of its log it purges afterwards.
 //!
-//! `adapter/backlog.rs` says when a snapshot is due, and `adapter/retention.rs` which entries followers need. This module
-//! also frees space on a full disk: it keeps no entries for other nodes, and puts all applied entries into a snapshot
-//! immediately, so that the log and the previous snapshot can be deleted.
+//! `adapter/backlog.rs` says when a snapshot is due, `adapter/retention.rs` which entries followers need, and
+//! `disk_space.rs` whether the files are too large for the state. This module also frees space on a full disk: it keeps
+//! no entries for other nodes, and puts all applied entries into a snapshot immediately, so that the log and the previous
+//! snapshot can be deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,14 +29,16 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 const REST_PART: u32 = 10;
 /// How often the leader checks whether a follower still needs the entries that are kept for it.
 const REVIEW: Duration = Duration::from_millis(250);
-/// How long such a follower may be silent after it has installed its snapshot.
+/// How often a node checks whether its files can shrink, although no entry was applied.
+const LOOK: Duration = Duration::from_secs(2);
+/// How long a follower may be silent before it counts as absent, also after it has installed its snapshot.
 const ABSENT: Duration = Duration::from_secs(10);
 /// The size of the further entries that are kept for followers, as a multiple of the snapshot. If a link can carry the
 /// writes, they are smaller than the snapshot that travels in the same time.
 const KEPT_SNAPSHOTS: u64 = 2;
 /// How often a node that is about to stop looks whether its snapshot is complete.
 const FINISH_LOOK: Duration = Duration::from_millis(10);
-/// How long it then waits for the purge of its log.
+/// How long it waits for smaller segments, and for the purge of its log.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why no snapshot could be taken.
@@ -60,7 +63,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     let mut health = inner.log.health();
     let mut rest_until = Instant::now();
     let retention = engine.backlog.retention();
-    let (mut alarm, mut review) = (DeadlineTimer::default(), None);
+    let (mut alarm, mut review) = (DeadlineTimer::default(), Instant::now());
     let mut arrears = Arrears::default();
     loop {
         tokio::select! {
@@ -69,7 +72,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
             () = engine.backlog.changed() => {}
             () = full_until(&mut health, rest_until) => {}
             () = retention.began() => {}
-            () = alarm.at(review) => {}
+            () = alarm.at(Some(review)) => {}
         }
         let began = Instant::now();
         let taken = engine.backlog.snapshot_index();
@@ -77,13 +80,17 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         engine
             .until(|metrics| metrics.snapshot.map_or(0, |id| id.index) >= taken)
             .await;
-        // The next snapshot may be as large as this one. Reserve that space: the log must not use it, because only a
-        // snapshot allows the log to be purged.
-        inner.log.keep_free(engine.backlog.snapshot_bytes());
+        inner.follow_state();
+        let is_shrinking = inner.shrink_files();
         let is_full = inner.log.is_full();
         let is_due = engine.backlog.is_due() || is_full && engine.backlog.bytes() > 0;
         let needs = inner.needs();
-        review = (!needs.is_empty()).then(|| began + REVIEW);
+        review = began
+            + if needs.is_empty() && !is_shrinking {
+                LOOK
+            } else {
+                REVIEW
+            };
         let overdue = if is_full {
             Some(taken)
         } else {
@@ -91,12 +98,12 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         };
         let purgeable = inner.spare_unread(taken, inner.purgeable(taken, &needs));
         let purgeable = purgeable.max(overdue);
-        let raft = engine.raft.clone();
+        let (raft, purged) = (engine.raft.clone(), engine.metrics().purged.map(|id| id.index));
         let asked = engine.tasks.scope(async move {
             if is_due {
                 raft.trigger().snapshot().await?;
             }
-            match purgeable {
+            match purgeable.filter(|_| purgeable > purged) {
                 Some(upto) => raft.trigger().purge_log(upto).await,
                 None => Ok(()),
             }
@@ -104,13 +111,15 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         if asked.await.is_err() {
             return;
         }
-        let purged = engine.metrics().purged.map(|id| id.index);
         let is_stuck = arrears.is_stuck(taken, overdue, purged);
         if let Some(upto) = if is_stuck { purgeable } else { overdue } {
             inner.give_up(upto);
         }
-        let pause = MAKE_ROOM.max(engine.backlog.last_took() * REST_PART);
-        rest_until = began + pause;
+        if is_due {
+            rest_until = began + MAKE_ROOM.max(engine.backlog.last_took() * REST_PART);
+        } else if is_full {
+            rest_until = began + MAKE_ROOM;
+        }
     }
 }
 
@@ -163,11 +172,32 @@ impl<M: Machine> Inner<M> {
     fn purgeable(&self, taken: u64, needs: &[Need]) -> Option<u64> {
         let kept = self.config.snapshot;
         let by_number = taken.checked_sub(kept.log_entries_kept).filter(|last| *last > 0);
-        let upto = by_number.max(self.log.purgeable(taken, kept.log_bytes_kept))?;
+        let by_settings = by_number.max(self.log.purgeable(taken, kept.log_bytes_kept));
+        let upto = by_settings.max(self.dispensable(taken))?;
         if mutant!("log-is-purged-behind-a-travelling-snapshot") {
             return Some(upto);
         }
         Some(needs.iter().map(|need| need.after).fold(upto, u64::min))
+    }
+
+    /// Returns the last entry that is not worth keeping, although the default settings allow it. The only member keeps
+    /// none. For an absent follower, a snapshot is cheaper than a larger log.
+    fn dispensable(&self, taken: u64) -> Option<u64> {
+        let (backlog, metrics) = (&self.engine.backlog, self.engine.metrics());
+        if !backlog.sizes().shortens_kept_log() || taken == 0 {
+            return None;
+        }
+        let own = self.engine.node_id.get();
+        if metrics.membership_config.nodes().map(|(id, _)| *id).eq([own]) {
+            return Some(taken);
+        }
+        let followers = metrics.replication.iter().flatten();
+        let present = followers.filter(|(id, _)| **id != own && answers(&metrics, **id));
+        let matched = present.map(|(_, matched)| matched.map(|id| id.index));
+        matched.fold(
+            self.log.purgeable_beyond(taken, backlog.snapshot_bytes()),
+            Option::min,
+        )
     }
 
     /// Returns the last entry that must be purged even if a follower needs it.
@@ -218,13 +248,18 @@ fn catches_up<M: Machine>(need: &mut Need, metrics: &RaftMetrics<TypeConfig<M>>,
         return false;
     };
     need.after = need.after.max(matched.map_or(0, |id| id.index));
+    let applied = metrics.last_applied.map_or(0, |id| id.index);
+    (answers(metrics, need.follower) || installed.elapsed() < ABSENT)
+        && need.after.saturating_add(kept) < applied
+}
+
+/// Returns whether the leader has recently heard from this follower.
+fn answers<M: Machine>(metrics: &RaftMetrics<TypeConfig<M>>, follower: u64) -> bool {
     let heard = metrics
         .heartbeat
         .as_ref()
-        .and_then(|all| all.get(&need.follower)?.as_ref());
-    let answers = heard.is_some_and(|at| openraft::Instant::elapsed(&**at) < ABSENT);
-    let applied = metrics.last_applied.map_or(0, |id| id.index);
-    (answers || installed.elapsed() < ABSENT) && need.after.saturating_add(kept) < applied
+        .and_then(|all| all.get(&follower)?.as_ref());
+    heard.is_some_and(|at| openraft::Instant::elapsed(&**at) < ABSENT)
 }
 
 /// Returns when the disk is full, but not before `rest_until`.
@@ -261,11 +296,16 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// Waits for the snapshot that is due, if there is one, and for the purge of the log behind it. For the only member
-    /// of a cluster. It does not wait for disk space.
+    /// Shrinks files that are too large for the state. Waits for the snapshot that is due, if there is one, and for the
+    /// purge of the log behind it. For the only member of a cluster. It does not wait for disk space.
     #[doc(hidden)]
     pub async fn finish_snapshot(&self) {
         let (inner, engine) = (&self.inner, &self.inner.engine);
+        let deadline = Instant::now() + PURGE_TIMEOUT;
+        inner.follow_state();
+        while inner.shrink_files() && Instant::now() < deadline && engine.stop.reason().is_none() {
+            tokio::time::sleep(FINISH_LOOK).await;
+        }
         let (before, obstacle) = (engine.backlog.snapshot_index(), engine.backlog.obstacle());
         while engine.backlog.is_due() && engine.backlog.snapshot_index() == before {
             if engine.stop.reason().is_some() || obstacle.borrow().is_some() {

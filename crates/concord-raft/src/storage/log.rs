@@ -23,6 +23,7 @@
 
 #[cfg(test)]
 mod fuzz;
+mod handover;
 mod inspect;
 mod inventory;
 mod preallocator;
@@ -47,6 +48,7 @@ use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+pub(crate) use handover::Handover;
 pub(crate) use inspect::{Survey, survey};
 pub(crate) use inventory::{Inventory, owner};
 pub(crate) use reader::LogPieces;
@@ -165,6 +167,16 @@ impl LogHandle {
         self.shared.state.lock().carried.last.map(LogPosition::from)
     }
 
+    /// Returns the log index of the last entry, also if it was purged.
+    pub(crate) fn last_index(&self) -> Option<u64> {
+        self.shared.state.lock().carried.last.map(|last| last.index)
+    }
+
+    /// Returns since when there is no space for the next segment.
+    pub(crate) fn full_since(&self) -> Option<Instant> {
+        self.shared.full_since()
+    }
+
     /// Returns how long the disk has taken so far for the current write.
     pub(crate) fn busy_for(&self) -> Duration {
         self.shared.busy_for()
@@ -209,6 +221,45 @@ impl LogHandle {
     /// space to free the log.
     pub(crate) fn keep_free(&self, bytes: u64) {
         self.shared.keep_free(bytes);
+    }
+
+    /// Sets the size of the next segments. [`LogOptions::segment_bytes`] limits it.
+    pub(crate) fn aim_at(&self, segment_bytes: u64) {
+        self.shared.aim_at(segment_bytes);
+    }
+
+    /// Returns the size of the next segments.
+    #[inline]
+    pub(crate) fn aim_bytes(&self) -> u64 {
+        self.shared.aim_bytes()
+    }
+
+    /// Asks the writer to replace the current and the next segment, if they are far larger than new ones. Returns whether
+    /// there is such a segment. It does not wait, so the caller repeats it until the result is `false`.
+    pub(crate) fn replace_large_segments(&self) -> bool {
+        let largest_bytes = self.shared.used().of.max(self.shared.ready_bytes());
+        let is_large = self.shared.is_large(largest_bytes);
+        if let Some(queue) = self.queue.upgrade().filter(|_| is_large) {
+            drop(self.router.send(&queue, Request::Shrink).now_or_never());
+        }
+        is_large
+    }
+
+    /// Returns the size of all segment files.
+    pub(crate) fn files_bytes(&self) -> u64 {
+        let state = self.shared.state.lock();
+        let in_use: u64 = state.segments.values().map(|kept| kept.segment.bytes).sum();
+        in_use + self.shared.ready_bytes()
+    }
+
+    /// Returns the size of the segment files that would remain after a purge up to this entry.
+    pub(crate) fn uncovered_bytes(&self, upto: u64) -> u64 {
+        self.shared.state.lock().uncovered_bytes(upto) + self.shared.ready_bytes()
+    }
+
+    /// Does the same as [`LogHandle::purgeable`], but the files that are kept have at most `files_bytes`.
+    pub(crate) fn purgeable_beyond(&self, upto: u64, files_bytes: u64) -> Option<u64> {
+        self.shared.state.lock().purgeable_beyond(upto, files_bytes)
     }
 
     /// Reads entries in pieces of bounded size. Blocks.
@@ -258,6 +309,18 @@ pub fn open(
     options: LogOptions,
     disk: Arc<dyn Disk>,
 ) -> Result<(LogStore, LogHandle), StorageError> {
+    let aim_bytes = options.segment_bytes;
+    open_for_node(directory, &options, disk, aim_bytes, Handover::new(None, None))
+}
+
+/// Opens the log like [`open`], and passes its committed entries on meanwhile. The next segment gets `aim_bytes`.
+pub(crate) fn open_for_node(
+    directory: &Path,
+    options: &LogOptions,
+    disk: Arc<dyn Disk>,
+    aim_bytes: u64,
+    handover: Handover<'_>,
+) -> Result<(LogStore, LogHandle), StorageError> {
     let segment_limits = limits::LOG_SEGMENT_BYTES_MIN..=limits::LOG_SEGMENT_BYTES_MAX;
     if !segment_limits.contains(&options.segment_bytes) {
         return Err(StorageError::Misuse {
@@ -271,16 +334,17 @@ pub fn open(
         segment_bytes: options.segment_bytes.min(segment::FIRST_BYTES),
         ..options.clone()
     };
-    let mut recovered = recover::recover(&disk, directory, &beginning)?;
+    let mut recovered = recover::recover_with(&disk, directory, &beginning, handover)?;
     recover::repair(&*disk, directory, &recovered)?;
     let state = std::mem::take(&mut recovered.state);
     let shared = Arc::new(Shared::new(state));
     let maker = Maker::new(
         Arc::clone(&disk),
         directory.to_path_buf(),
-        &options,
+        options,
         Arc::clone(&shared),
     );
+    shared.aim_at(aim_bytes);
     let preallocator = Preallocator::start(options.host, maker, recovered.ready.take())?;
     let writer = Writer::start(recovered, Arc::clone(&shared), preallocator)?;
 

@@ -150,6 +150,12 @@ impl SimDisk {
         self.0.lock().counts()
     }
 
+    /// Returns how many bytes were read from files.
+    #[doc(hidden)]
+    pub fn read_bytes(&self) -> u64 {
+        self.0.lock().read_bytes
+    }
+
     /// Returns the paths of all files, sorted.
     pub fn paths(&self) -> Vec<PathBuf> {
         self.0.lock().paths()
@@ -272,9 +278,10 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.world
-            .lock()
-            .read_at(self.inode, self.incarnation, buffer, offset)
+        let mut world = self.world.lock();
+        let read = world.read_at(self.inode, self.incarnation, buffer, offset)?;
+        world.read_bytes += read as u64;
+        Ok(read)
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

@@ -127,7 +127,7 @@ async fn a_node_without_a_descriptor_for_its_snapshot_continues() {
 }
 
 /// Returns text that compresses badly.
-fn noise(seed: u64, bytes: usize) -> String {
+pub(super) fn noise(seed: u64, bytes: usize) -> String {
     let mut state = seed.wrapping_add(1);
     let letter = |_| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -136,7 +136,7 @@ fn noise(seed: u64, bytes: usize) -> String {
     (0..bytes).map(letter).collect()
 }
 
-fn encoded(command: &Command) -> Bytes {
+pub(super) fn encoded(command: &Command) -> Bytes {
     let mut bytes = Vec::new();
     command.encode(&mut bytes);
     Bytes::from(bytes)

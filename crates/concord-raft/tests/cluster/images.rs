@@ -245,6 +245,9 @@ async fn a_damaged_snapshot_is_replaced_for_a_follower() {
 #[tokio::test(start_paused = true)]
 async fn a_running_node_replaces_its_damaged_files() {
     let mut cluster = Cluster::new(3);
+    for node in &mut cluster.nodes {
+        node.config.snapshot.log_bytes_kept = 1 << 30;
+    }
     cluster.form_all().await;
     let leader = cluster.leader().await;
     let large = "x".repeat(10_000);

@@ -142,6 +142,7 @@ impl Layers {
         if let (Some(etcd), Some(clients)) = (&mut values.etcd, &values.clients) {
             etcd.http = clients.clone();
         }
+        values.node.note_named_sizes(|key| self.has(key));
         values.node.is_declared = self.sources.declare();
         Ok(values)
     }

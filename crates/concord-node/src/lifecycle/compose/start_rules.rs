@@ -27,6 +27,7 @@ pub(super) fn rules(config: &Config) -> StartRules {
     rules.counts_downtime = config.standing.counts_downtime;
     rules.clock_ahead = config.standing.clock_ahead;
     rules.only_reads = config.standing.only_reads;
+    rules.stated_sizes = Some(config.stated_sizes());
     rules.cluster_name.clone_from(&config.cluster_name);
     (rules.from_archive, rules.takeover_after) = (config.from_archive, config.takeover_after);
     rules.close_timeout = config.close_timeout;

@@ -8,7 +8,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::RangeBounds;
+use std::ops::{RangeBounds, RangeInclusive};
 
 use bytes::Bytes;
 use concord_core::machine::Machine;
@@ -17,7 +17,7 @@ use openraft::OptionalSend;
 use openraft::storage::{LeaderBoundedStreamError, RaftLogReader};
 
 use crate::storage::log::LogReader;
-use crate::types::{EncodedBatch, Entry, LeaderId, Payload, TypeConfig, Vote};
+use crate::types::{EncodedBatch, Entry, LeaderId, LogId, Payload, TypeConfig, Vote};
 
 /// The reader of openraft. Its stream for apply lacks the batches. All other reads return the entries.
 #[derive(Debug)]
@@ -57,6 +57,11 @@ impl<M: Machine> RaftLogReader<TypeConfig<M>> for Stubs {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         Ok(self.0.some_entries(start..end).await?)
+    }
+
+    /// openraft would search the files for the end of each term, at every start.
+    async fn get_key_log_ids(&mut self, range: RangeInclusive<LogId>) -> io::Result<Vec<LogId>> {
+        Ok(self.0.term_ends(range.start().index, range.end().index))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

@@ -1,5 +1,6 @@
 //! Measures the applied entries that no snapshot covers, which a restart would have to replay. Decides when the next
-//! snapshot is due: after many bytes, after many entries, or when the state has shrunk much.
+//! snapshot is due: after many bytes, after many entries, or when the state has shrunk much. Also estimates the size of
+//! the state on disk, which the sizes of the log follow.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,14 +11,18 @@ use tokio::sync::{Notify, watch};
 
 use super::retention::Retention;
 use crate::config::SnapshotConfig;
+use crate::storage::sizes::Sizes;
 
-/// A state that has halved needs no snapshot if it has lost less than this part of `after_bytes`.
+/// A state that has halved needs no snapshot if it has lost less than this part of the shortest distance between snapshots.
 const SHRINK_PART: u64 = 4;
+/// The log follows the state at once if that has changed by this part, and by this size.
+const FOLLOW_PART: u64 = 4;
+const FOLLOW_BYTES_MIN: u64 = 1 << 20;
 
 /// Updated by apply, and read by the task that requests snapshots.
 #[derive(Debug)]
 pub(crate) struct Backlog {
-    config: SnapshotConfig,
+    sizes: Sizes,
     counts: Mutex<Counts>,
     /// How long it took to write the newest snapshot, in milliseconds.
     took_ms: AtomicU64,
@@ -47,6 +52,11 @@ struct Counts {
     peak_bytes: Option<u64>,
     /// The entry at which the state last shrank much.
     shrunk_index: u64,
+    /// The size of the state in memory, now and in the newest snapshot. 0 if the machine does not count it.
+    memory_bytes: u64,
+    snapshot_memory_bytes: u64,
+    /// The size of the state on disk, when the log last followed it.
+    followed_bytes: u64,
 }
 
 impl Counts {
@@ -55,22 +65,41 @@ impl Counts {
     /// proportion to the state.
     fn set_snapshot_bytes(&mut self, snapshot_bytes: u64, config: &SnapshotConfig) {
         self.snapshot_bytes = snapshot_bytes;
-        self.bytes_limit = config.after_bytes.max(snapshot_bytes);
-        let grown = u128::from(config.after_entries) * u128::from(self.bytes_limit);
+        let grown = u128::from(config.after_entries) * u128::from(config.after_bytes.max(snapshot_bytes));
         self.entries_limit = u64::try_from(grown / u128::from(config.after_bytes.max(1))).unwrap_or(u64::MAX);
     }
 
     /// Records the size of the state. Deletes are small entries, so neither limit notices that a restart would load
     /// data only to delete it again. The snapshot after a halving is smaller than the data that it saves.
-    fn set_state_bytes(&mut self, state_bytes: u64, config: &SnapshotConfig) {
+    fn set_state_bytes(&mut self, state_bytes: u64, sizes: &Sizes) {
+        self.memory_bytes = state_bytes;
         // The size of the state before the start is unknown, but it was at least that of its compressed snapshot.
         let peak_bytes = self.peak_bytes.unwrap_or(self.snapshot_bytes).max(state_bytes);
         let lost_bytes = peak_bytes.saturating_sub(state_bytes);
-        if lost_bytes > state_bytes.max(config.after_bytes / SHRINK_PART) {
+        if lost_bytes > state_bytes.max(sizes.distance_bytes(0) / SHRINK_PART) {
             (self.peak_bytes, self.shrunk_index) = (Some(state_bytes), self.applied_index);
         } else {
             self.peak_bytes = Some(peak_bytes);
         }
+    }
+
+    /// Estimates the size of the state on disk. Memory has up to half as much again. A snapshot also has parts that the
+    /// machine does not count, so the result is never below a snapshot of the present state that exists.
+    fn state_bytes(&self) -> u64 {
+        let lost_bytes = self.snapshot_memory_bytes.saturating_sub(self.memory_bytes);
+        self.snapshot_bytes
+            .saturating_sub(lost_bytes)
+            .max(self.memory_bytes / 3 * 2)
+    }
+
+    /// Returns whether the state has changed much since the log last followed it.
+    fn has_moved(&self) -> bool {
+        let change_bytes = self.state_bytes().abs_diff(self.followed_bytes);
+        change_bytes > FOLLOW_BYTES_MIN.max(self.followed_bytes / FOLLOW_PART)
+    }
+
+    fn set_bytes_limit(&mut self, sizes: &Sizes) {
+        self.bytes_limit = sizes.distance_bytes(self.state_bytes()).max(self.snapshot_bytes);
     }
 
     const fn is_due(&self) -> bool {
@@ -81,11 +110,12 @@ impl Counts {
 }
 
 impl Backlog {
-    pub(crate) fn new(config: SnapshotConfig) -> Self {
+    pub(crate) fn new(sizes: Sizes) -> Self {
         let mut counts = Counts::default();
-        counts.set_snapshot_bytes(0, &config);
+        counts.set_snapshot_bytes(0, &sizes.snapshot);
+        counts.set_bytes_limit(&sizes);
         Self {
-            config,
+            sizes,
             counts: Mutex::new(counts),
             took_ms: AtomicU64::new(0),
             changed: Notify::const_new(),
@@ -100,12 +130,17 @@ impl Backlog {
         &self.retention
     }
 
-    /// Changes the counts, and wakes the task if that makes a snapshot due.
+    pub(crate) const fn sizes(&self) -> &Sizes {
+        &self.sizes
+    }
+
+    /// Changes the counts, and wakes the task if that makes a snapshot due, or if the state has changed much.
     fn count(&self, change: impl FnOnce(&mut Counts)) {
         let mut counts = self.counts.lock();
-        let was_due = counts.is_due();
+        let (was_due, had_moved) = (counts.is_due(), counts.has_moved());
         change(&mut counts);
-        if !was_due && counts.is_due() {
+        counts.set_bytes_limit(&self.sizes);
+        if !was_due && counts.is_due() || !had_moved && counts.has_moved() {
             self.changed.notify_one();
         }
     }
@@ -121,14 +156,47 @@ impl Backlog {
             counts.bytes = counts.bytes.saturating_add(bytes);
             counts.applied_index = index;
             if let Some(state_bytes) = state_bytes {
-                counts.set_state_bytes(state_bytes, &self.config);
+                counts.set_state_bytes(state_bytes, &self.sizes);
             }
         });
     }
 
     /// Makes a snapshot due now, regardless of the applied bytes, because the newest one is damaged.
     pub(crate) fn demand(&self) {
-        self.count(|counts| counts.bytes = counts.bytes.saturating_add(counts.bytes_limit));
+        self.count(|counts| {
+            let largest_limit = self.sizes.snapshot.after_bytes.max(counts.snapshot_bytes);
+            counts.bytes = counts.bytes.saturating_add(largest_limit);
+        });
+    }
+
+    /// Makes a snapshot due, unless the newest one covers all applied entries.
+    pub(crate) fn outdate_snapshot(&self) {
+        self.count(|counts| counts.shrunk_index = counts.applied_index);
+    }
+
+    /// Returns the estimated size of the state on disk.
+    pub(crate) fn state_bytes(&self) -> u64 {
+        self.counts.lock().state_bytes()
+    }
+
+    /// Does the same, and measures later changes from this size: see [`Self::changed`].
+    pub(crate) fn follow_state(&self) -> u64 {
+        let mut counts = self.counts.lock();
+        counts.followed_bytes = counts.state_bytes();
+        counts.followed_bytes
+    }
+
+    /// Returns the space that a snapshot of the present state may need.
+    pub(crate) fn next_snapshot_bytes(&self) -> u64 {
+        let counts = self.counts.lock();
+        // Large values that do not compress take four fifths of their memory.
+        let uncompressed_bytes = counts.state_bytes().max(counts.memory_bytes / 5 * 4);
+        uncompressed_bytes.min(counts.snapshot_bytes.saturating_add(counts.bytes))
+    }
+
+    /// Returns the last applied entry.
+    pub(crate) fn applied_index(&self) -> u64 {
+        self.counts.lock().applied_index
     }
 
     /// Returns how many applied bytes a snapshot of the present state would cover.
@@ -153,13 +221,18 @@ impl Backlog {
     }
 
     /// Records a new snapshot up to entry `index` with a file of `file_bytes`. It covers `covered` of the applied
-    /// bytes.
-    pub(crate) fn covered(&self, covered: u64, index: u64, file_bytes: u64) {
+    /// bytes. Its state takes `memory_bytes` in memory.
+    pub(crate) fn covered(&self, covered: u64, index: u64, file_bytes: u64, memory_bytes: Option<u64>) {
         self.count(|counts| {
             // Saturating, because a snapshot from the leader may have covered the same bytes meanwhile.
             counts.bytes = counts.bytes.saturating_sub(covered);
             counts.snapshot_index = index;
-            counts.set_snapshot_bytes(file_bytes, &self.config);
+            counts.snapshot_memory_bytes = memory_bytes.unwrap_or(0);
+            if counts.applied_index < index {
+                // A start loads the snapshot before it reports any state.
+                counts.memory_bytes = counts.snapshot_memory_bytes;
+            }
+            counts.set_snapshot_bytes(file_bytes, &self.sizes.snapshot);
         });
         self.obstacle.send_replace(None);
         self.changed.notify_one();
@@ -185,7 +258,7 @@ impl Backlog {
         self.hurry.notified().await;
     }
 
-    /// Waits until a snapshot is due, or a new one exists.
+    /// Waits until a snapshot is due, a new one exists, or the size of the state has changed much.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }
@@ -206,9 +279,38 @@ mod tests {
 
     use super::*;
 
+    const MIB: u64 = 1 << 20;
+
+    fn with(config: SnapshotConfig) -> Backlog {
+        Backlog::new(Sizes::new(crate::config::LogConfig::default(), config, None))
+    }
+
+    #[test]
+    fn the_distance_between_snapshots_follows_the_state_even_if_it_compresses() {
+        for (memory_mib, distance_mib) in [(0, 8), (30, 20), (300, 64)] {
+            let (backlog, memory_bytes) = (with(SnapshotConfig::default()), Some(memory_mib * MIB));
+            backlog.covered(0, 1, 1_000, memory_bytes);
+            backlog.applied(2, distance_mib * MIB - 1, memory_bytes);
+            assert!(!backlog.is_due());
+            backlog.applied(3, 1, memory_bytes);
+            assert!(backlog.is_due());
+        }
+    }
+
+    /// Otherwise each new snapshot would be too large for the state, and the node would take the next one.
+    #[test]
+    fn the_state_includes_what_only_its_snapshot_shows() {
+        let backlog = with(SnapshotConfig::default());
+        backlog.applied(1, 0, Some(3 * MIB));
+        backlog.covered(0, 1, 30 * MIB, Some(3 * MIB));
+        assert_eq!(backlog.state_bytes(), 30 * MIB);
+        backlog.applied(2, 0, Some(MIB));
+        assert_eq!(backlog.state_bytes(), 28 * MIB);
+    }
+
     /// Returns a backlog whose limits are 100 bytes and 10 entries.
     fn backlog() -> Backlog {
-        Backlog::new(SnapshotConfig {
+        with(SnapshotConfig {
             after_bytes: 100,
             after_entries: 10,
             ..SnapshotConfig::default()
@@ -219,7 +321,7 @@ mod tests {
     fn the_entries_between_snapshots_grow_with_the_snapshot() {
         for (file_bytes, entries) in [(0, 10), (100, 10), (250, 25), (1 << 40, (1 << 40) / 10)] {
             let backlog = backlog();
-            backlog.covered(0, 1_000, file_bytes);
+            backlog.covered(0, 1_000, file_bytes, None);
             assert!(backlog.changed().now_or_never().is_some());
             backlog.applied(1_000 + entries - 1, 1, None);
             assert!(!backlog.is_due() && backlog.changed().now_or_never().is_none());
@@ -232,8 +334,8 @@ mod tests {
     #[test]
     fn snapshots_cost_a_small_put_the_same_in_a_store_of_any_size() {
         for file_bytes in [64 << 20, 2 << 30, 8 << 30, 128 << 30] {
-            let backlog = Backlog::new(SnapshotConfig::default());
-            backlog.covered(0, 0, file_bytes);
+            let backlog = with(SnapshotConfig::default());
+            backlog.covered(0, 0, file_bytes, None);
             for (bytes_a_put, is_due) in [(700, false), (650, true)] {
                 backlog.applied(file_bytes / bytes_a_put, 0, None);
                 assert_eq!(
@@ -253,9 +355,9 @@ mod tests {
             backlog.applied(index, 0, Some(state_bytes));
             if backlog.is_due() {
                 due_at.push(state_bytes);
-                backlog.covered(0, index - 1, 1);
+                backlog.covered(0, index - 1, 1, None);
                 assert!(backlog.is_due(), "this snapshot began before the state shrank");
-                backlog.covered(0, index, 1);
+                backlog.covered(0, index, 1, None);
             }
         }
         assert_eq!(due_at, [499, 200, 30]);
@@ -265,7 +367,7 @@ mod tests {
     fn a_snapshot_is_due_after_a_start_that_deleted_most_of_the_last_one() {
         for (state_bytes, is_due) in [(10, true), (2_000, false)] {
             let backlog = backlog();
-            backlog.covered(0, 5, 1_000);
+            backlog.covered(0, 5, 1_000, None);
             backlog.applied(6, 0, Some(state_bytes));
             assert_eq!(backlog.is_due(), is_due);
         }
@@ -280,7 +382,7 @@ mod tests {
         assert!(backlog.is_due() && backlog.changed().now_or_never().is_some());
         let covered = backlog.bytes();
         backlog.add(20);
-        backlog.covered(covered, 7, 150);
+        backlog.covered(covered, 7, 150, None);
         assert_eq!(backlog.snapshot_index(), 7);
         assert!(
             backlog.changed().now_or_never().is_some(),
@@ -293,7 +395,7 @@ mod tests {
         );
         backlog.add(1);
         assert!(backlog.is_due());
-        backlog.covered(1_000, 8, 150);
+        backlog.covered(1_000, 8, 150, None);
         assert_eq!(backlog.bytes(), 0, "more than was left");
     }
 }

@@ -462,9 +462,11 @@ impl<M: Machine> StateMachine<M> {
     }
 
     /// Records that a snapshot file contains the present state.
-    fn note_snapshot(&self, covered: u64, file_bytes: u64) {
+    fn note_snapshot(&mut self, file_bytes: u64) {
         let index = self.applied.map_or(0, |applied| applied.index);
-        self.backlog.covered(covered, index, file_bytes);
+        let memory_bytes = M::size_of(&self.machine.get_mut().view());
+        self.backlog
+            .covered(self.backlog.bytes(), index, file_bytes, memory_bytes);
     }
 
     /// Rejects a snapshot of another cluster.
@@ -652,7 +654,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
         self.publish_recovered();
         self.files.stats.snapshots_installed.add(1);
         self.files.report_snapshot(self.applied, file_bytes, None);
-        self.note_snapshot(self.backlog.bytes(), file_bytes);
+        self.note_snapshot(file_bytes);
         let store = self.files.store.clone();
         self.files
             .persist(move || store.keep_newest(limits::SNAPSHOTS_KEPT))

@@ -22,7 +22,7 @@ pub(super) async fn reconcile(
     snapshot: Option<LogId>,
     directory: &Path,
 ) -> Result<(), StartError> {
-    let mut reader = log.reader();
+    let reader = log.reader();
     let (purged, last) = reader.ends();
     if purged.map(|purged| purged.index) > snapshot.map(|snapshot| snapshot.index) {
         return Err(missing_snapshot(purged, snapshot, directory));
@@ -42,8 +42,9 @@ pub(super) async fn reconcile(
         ));
     }
     let Some(snapshot) = snapshot else { return Ok(()) };
-    let there = reader.entries(snapshot.index..=snapshot.index).await?;
-    let contradicts = there.first().is_some_and(|entry| entry.log_id != snapshot);
+    let contradicts = reader
+        .log_id(snapshot.index)
+        .is_some_and(|there| there != snapshot);
     if contradicts && committed >= Some(snapshot.index) {
         let what = format!(
             "the log and the newest snapshot have different entries at log index {}",

@@ -33,9 +33,11 @@ use crate::phase::Lifecycle;
 use crate::ports::Ports;
 use crate::stop::Stop;
 use crate::storage::identity::DataDirectory;
-use crate::storage::log::{self, Host, LogHandle, LogOptions, LogStore};
+use crate::storage::log::{self, Handover, LogHandle, LogOptions, LogStore};
 use crate::storage::removed_ids::RemovedIds;
+use crate::storage::sizes::Sizes;
 use crate::storage::snapshot_store::SnapshotStore;
+use crate::storage_error::StorageError;
 use crate::tasks::TaskGroup;
 use crate::tasks::spawn_alone;
 
@@ -84,7 +86,7 @@ pub(crate) async fn start<M: Machine>(
     let (deadline, removed_ids) = (Arc::new(Deadline::default()), Arc::new(opened.removed_ids));
     let (node_id, stats) = (identity.current().node_id, Arc::clone(&files.stats));
     let sole_voter = Arc::new(SoleVoter::new(node_id));
-    let backlog = Arc::new(Backlog::new(config.snapshot));
+    let backlog = Arc::new(Backlog::new(sizes(config, directory)));
     let machine = StateMachine::<M>::new(
         publisher,
         Arc::clone(&deadline),
@@ -93,7 +95,7 @@ pub(crate) async fn start<M: Machine>(
         Arc::clone(&backlog),
         files,
     );
-    let (log, log_handle, machine) = read_back(config, directory, ports, machine, stop).await?;
+    let (log, log_handle, machine) = read_back(config, directory, ports, (machine, &backlog), stop).await?;
     let (book, news) = (Arc::new(AddressBook::default()), Arc::new(News::default()));
     let (tasks, old_views) = (TaskGroup::new(draw_seed(ports)), machine.old_views());
     let vote_sync = Arc::new(VoteSync::new(&config.timing));
@@ -161,24 +163,39 @@ async fn build<M: Machine>(
     built.map_err(|fatal| start_error(stop, &fatal))
 }
 
-/// Reads the log and the snapshot, and applies the log entries after the snapshot.
+fn sizes(config: &NodeConfig, directory: &DataDirectory) -> Sizes {
+    Sizes::new(config.log, config.snapshot, directory.rules().stated_sizes)
+}
+
+/// Reads the snapshot and the log, and applies the log entries after the snapshot. openraft would do the same, but more
+/// slowly.
 async fn read_back<M: Machine>(
     config: &NodeConfig,
     directory: &DataDirectory,
     ports: &Ports,
-    machine: StateMachine<M>,
+    (machine, backlog): (StateMachine<M>, &Backlog),
     stop: &Stop,
 ) -> Result<(LogStore, LogHandle, StateMachine<M>), StartError> {
-    // The log may be long and the snapshot large, so each is read on a thread of its own.
-    let (log, machine) = futures::join!(
-        open_log(config, directory, ports),
-        machine.recover_snapshot(config.host)
-    );
+    let (host, machine) = (config.host, machine.recover_snapshot(config.host).await);
+    let snapshot = machine.as_ref().ok().and_then(StateMachine::recovered_upto);
+    let aim_bytes = backlog.sizes().segment_bytes(backlog.state_bytes());
+    let open = log_opener(config, directory, ports, aim_bytes);
+    let read = move || match machine {
+        Ok(mut machine) => {
+            let (log, applied) = machine.replay_while(host, open);
+            (log, applied.map(|()| machine))
+        }
+        // A damaged log is reported before a damaged snapshot.
+        Err(error) => (open(Handover::new(None, None)), Err(error)),
+    };
+    // With the task host the log spawns a task, which must run in this runtime.
+    let (log, machine) = Blocking::new(host).run(read).await;
     let (mut log, mut log_handle) = log?;
     let recovering = async {
         let machine = machine.map_err(|error| start_error(stop, &error))?;
-        reconcile(&mut log, machine.recovered_upto(), directory.root()).await?;
-        recovered(machine, &log, config.host, stop).await
+        reconcile(&mut log, snapshot, directory.root()).await?;
+        let rest = machine.recover_log(log.reader(), (snapshot, log.committed()), host);
+        rest.await.map_err(|error| start_error(stop, &error))
     };
     match recovering.await {
         Ok(machine) => Ok((log, log_handle, machine)),
@@ -189,17 +206,6 @@ async fn read_back<M: Machine>(
             Err(error)
         }
     }
-}
-
-/// Recovers the state machine before openraft uses it. openraft would do the same, but more slowly.
-async fn recovered<M: Machine>(
-    machine: StateMachine<M>,
-    log: &LogStore,
-    host: Host,
-    stop: &Stop,
-) -> Result<StateMachine<M>, StartError> {
-    let recovering = machine.recover_log(log.reader(), log.committed(), host);
-    recovering.await.map_err(|error| start_error(stop, &error))
 }
 
 fn draw_seed(ports: &Ports) -> u64 {
@@ -228,24 +234,22 @@ async fn open(
             removed_ids: RemovedIds::open(&root, disk)?,
         })
     });
-    opened
-        .await
-        .map_err(|error: crate::storage_error::StorageError| error.into())
+    opened.await.map_err(|error: StorageError| error.into())
 }
 
-async fn open_log(
+/// Returns the function that opens the log. It blocks.
+fn log_opener(
     config: &NodeConfig,
     directory: &DataDirectory,
     ports: &Ports,
-) -> Result<(LogStore, LogHandle), StartError> {
+    aim_bytes: u64,
+) -> impl FnOnce(Handover<'_>) -> Result<(LogStore, LogHandle), StorageError> + Send + use<> {
     let identity = directory.stored().identity;
     let mut options = LogOptions::new(identity.store_id, config.log.segment_bytes);
     options.expect_existing = identity.cluster_id.is_some();
     options.host = config.host;
     let (log, disk) = (directory.log(), Arc::clone(&ports.disk));
-    // With the task host the log spawns a task, which must run in this runtime.
-    let opened = Blocking::new(config.host).run(move || log::open(&log, options, disk));
-    Ok(opened.await?)
+    move |handover| log::open_for_node(&log, &options, disk, aim_bytes, handover)
 }
 
 fn start_error(stop: &Stop, fatal: &impl std::fmt::Display) -> StartError {

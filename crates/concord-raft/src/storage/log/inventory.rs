@@ -182,7 +182,7 @@ impl Inventory {
         let (mut offset, mut tail) = (HEADER_BYTES, None);
         // Whether the last frame was damaged. If no frame follows, it is a torn tail, which was never acknowledged.
         let mut is_damaged = false;
-        while let Some(start) = scanner.vouches(offset, 0)? {
+        while let Some(start) = scanner.vouches(offset..u64::MAX, 0)? {
             let Ok(header) = scanner.frame_header(start)? else {
                 break;
             };

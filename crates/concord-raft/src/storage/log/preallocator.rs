@@ -21,6 +21,11 @@ const RETRY: Duration = Duration::from_secs(1);
 /// down every write meanwhile.
 const PART_BYTES: u64 = 256 << 10;
 const PAUSE: Duration = Duration::from_millis(10);
+/// A smaller segment gets shorter pauses, because the writer fills the one before it sooner.
+const PAUSED_BYTES: u64 = 16 << 20;
+/// After a large entry, a segment has room for this many such entries, as far as they fit into the size below.
+const LARGE_ENTRIES: u64 = 4;
+const LARGE_ENTRIES_BYTES_MAX: u64 = 4 << 20;
 /// The size of the parts of a segment that is needed soon.
 const URGENT_PART_BYTES: u64 = 4 << 20;
 /// How often a writer that waits for a segment checks whether the log is being closed.
@@ -64,10 +69,21 @@ impl Maker {
         pace: &mut dyn FnMut(Share) -> Result<u64, StorageError>,
     ) -> Result<Segment, StorageError> {
         let Wanted { number, .. } = wanted;
-        let bytes = wanted.bytes(self.segment_bytes);
+        let bytes_of = |wanted: Wanted| wanted.bytes(self.shared.aim_bytes(), self.segment_bytes);
+        let mut bytes = bytes_of(wanted);
+        if matches!(wanted.need, Need::Ahead { .. }) && self.check_room(wanted, bytes).is_err() {
+            // A disk is not full only because another large entry would not fit.
+            bytes = bytes_of(Wanted {
+                entry_bytes: 0,
+                ..wanted
+            });
+        }
         let made = self
             .check_room(wanted, bytes)
             .and_then(|()| segment::create(&*self.disk, &self.directory, self.store_id, number, bytes, pace));
+        if made.is_ok() {
+            self.shared.note_ready(bytes);
+        }
         match (&made, wanted.need) {
             (Err(error), _) if error.is_full() => self.shared.note_space(Some(error)),
             (Ok(_), Need::Ahead { .. }) => self.shared.note_space(None),
@@ -115,7 +131,7 @@ impl Maker {
 #[derive(Clone, Copy, Debug)]
 struct Wanted {
     number: u64,
-    /// The size of the largest entry that the segment is known to need room for.
+    /// The size of the entry that the writer waits with, or else of the one that began the current segment.
     entry_bytes: usize,
     need: Need,
 }
@@ -131,10 +147,10 @@ enum Need {
 
 impl Wanted {
     /// Requests the next segment in advance.
-    const fn after(current: &Segment) -> Self {
+    const fn after(current: &Segment, entry_bytes: usize) -> Self {
         Self {
             number: current.number + 1,
-            entry_bytes: 0,
+            entry_bytes,
             need: Need::Ahead {
                 current_bytes: current.bytes,
             },
@@ -149,12 +165,18 @@ impl Wanted {
         }
     }
 
-    fn bytes(self, usual_bytes: u64) -> u64 {
-        let bytes = match self.need {
-            Need::Ahead { current_bytes } => segment::next_bytes(current_bytes, usual_bytes),
-            Need::Now => usual_bytes.min(segment::FIRST_BYTES),
-        };
-        bytes.max(segment::bytes_for(self.entry_bytes))
+    /// Returns the size of the segment. Only an entry for which the writer waits can make it exceed `bytes_max`.
+    fn bytes(self, aim_bytes: u64, bytes_max: u64) -> u64 {
+        let for_one = segment::bytes_for(self.entry_bytes);
+        match self.need {
+            Need::Ahead { current_bytes } => {
+                // A segment that is too small for the next entry would be written in vain.
+                let for_several = (LARGE_ENTRIES * for_one).min(LARGE_ENTRIES_BYTES_MAX);
+                let usual_bytes = aim_bytes.max(for_several).max(for_one);
+                segment::next_bytes(current_bytes, usual_bytes.min(bytes_max))
+            }
+            Need::Now => bytes_max.min(segment::FIRST_BYTES).max(for_one),
+        }
     }
 
     fn is_met_by(self, segment: &Segment) -> bool {
@@ -172,6 +194,9 @@ pub(super) enum Preallocator {
 impl Preallocator {
     /// Starts the preallocator. `ready` is the segment after the current one, if recovery found it.
     pub(super) fn start(host: Host, maker: Maker, ready: Option<Segment>) -> Result<Self, StorageError> {
+        maker
+            .shared
+            .note_ready(ready.as_ref().map_or(0, |ready| ready.bytes));
         match host {
             Host::Thread => Thread::start(maker, ready).map(Self::Thread),
             Host::Task => Ok(Self::Task(Task {
@@ -182,17 +207,44 @@ impl Preallocator {
         }
     }
 
-    /// Requests the segment after the current one in advance.
-    pub(super) fn prepare(&mut self, current: &Segment) {
+    fn shared(&self) -> &Shared {
         match self {
-            Self::Thread(thread) => thread.prepare(current),
+            Self::Thread(thread) => &thread.shared,
+            Self::Task(task) => &task.maker.shared,
+        }
+    }
+
+    /// Requests the segment after the current one in advance. An entry of `entry_bytes` has begun the current one.
+    pub(super) fn prepare(&mut self, current: &Segment, entry_bytes: usize) {
+        let wanted = Wanted::after(current, entry_bytes);
+        match self {
+            Self::Thread(thread) => thread.prepare(wanted),
             Self::Task(task) => {
                 if task.ready.is_none() {
-                    task.wanted = Some(Wanted::after(current));
+                    task.wanted = Some(wanted);
                     task.tick();
                 }
             }
         }
+    }
+
+    /// Returns whether the next segment is ready, and not far larger than new ones. A larger one is created again.
+    pub(super) fn shrink(&mut self, current: &Segment) -> bool {
+        let (shared, ready) = match self {
+            Self::Thread(thread) => {
+                thread.receive(current);
+                (&thread.shared, &mut thread.ready)
+            }
+            Self::Task(task) => (&task.maker.shared, &mut task.ready),
+        };
+        let Some(large) = ready.take_if(|ready| shared.is_large(ready.bytes)) else {
+            return ready.is_some();
+        };
+        shared.note_ready(0);
+        // No segment ends before its successor exists, so a crash may leave the log without this one.
+        self.remove(vec![large]);
+        self.prepare(current, 0);
+        false
     }
 
     /// Retries work for which the disk had no space. Called once per round of the writer.
@@ -220,6 +272,7 @@ impl Preallocator {
                 _ => task.maker.make(wanted, &mut |_| Ok(URGENT_PART_BYTES))?,
             },
         };
+        self.shared().note_ready(0);
         if segment.number == number {
             Ok(segment)
         } else {
@@ -305,9 +358,18 @@ impl Thread {
         let _ = self.jobs.as_ref().map(|jobs| jobs.send(job));
     }
 
-    fn prepare(&self, current: &Segment) {
+    fn prepare(&self, wanted: Wanted) {
         if self.ready.is_none() {
-            self.send(Job::Prepare(Wanted::after(current)));
+            self.send(Job::Prepare(wanted));
+        }
+    }
+
+    /// Accepts the requested segment, if it is complete.
+    fn receive(&mut self, current: &Segment) {
+        match self.made.try_recv() {
+            Ok(Ok(segment)) => self.ready = Some(segment),
+            Ok(Err(_)) => self.prepare(Wanted::after(current, 0)),
+            Err(_) => {}
         }
     }
 
@@ -363,7 +425,8 @@ impl Todo<'_> {
         if self.is_urgent || !filled.is_far_ahead_of(used) {
             return Ok(URGENT_PART_BYTES);
         }
-        match self.jobs.recv_timeout(PAUSE) {
+        let shortened_by = u32::try_from(PAUSED_BYTES.div_ceil(filled.of)).unwrap_or(u32::MAX);
+        match self.jobs.recv_timeout(PAUSE / shortened_by) {
             Ok(Job::Hurry) => self.is_urgent = true,
             Ok(job) => self.postponed.push_back(job),
             Err(RecvTimeoutError::Timeout) => {}
@@ -394,8 +457,8 @@ fn run(maker: &Maker, jobs: &Receiver<Job>, done: &Sender<Result<Segment, Storag
             Err(RecvTimeoutError::Disconnected) => return,
         }
         let Some(segment) = &mut wanted else { continue };
-        if todo.is_urgent {
-            segment.need = Need::Now;
+        if todo.is_urgent && matches!(segment.need, Need::Ahead { .. }) {
+            *segment = Wanted::now(segment.number, 0);
         }
         let made = maker.make(*segment, &mut |filled| todo.pace(filled, maker.shared.used()));
         // Only a writer that waits learns of a failure. Until then, its cause may pass.

@@ -71,6 +71,16 @@ impl LogReader {
         self.shared.state.lock().readable()
     }
 
+    /// Returns the id of an entry, if the log has it. Reads no file.
+    pub(crate) fn log_id(&self, index: u64) -> Option<LogId> {
+        self.shared.state.lock().log_id(index)
+    }
+
+    /// Returns the last entry of each term, from entry `first` to entry `last`. Reads no file.
+    pub(crate) fn term_ends(&self, first: u64, last: u64) -> Vec<LogId> {
+        self.shared.state.lock().term_ends(first, last)
+    }
+
     /// Returns the entries of a range in pieces. Each piece is read on the caller's thread.
     pub(crate) fn pieces_blocking(&self, range: Range<u64>) -> LogPieces {
         LogPieces {

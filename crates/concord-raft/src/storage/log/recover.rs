@@ -26,7 +26,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::LogOptions;
-use super::record::{Carried, RawRecord, Record, Unreadable, entry_bytes};
+use super::handover::Handover;
+use super::record::{Carried, FRAME_HEADER_BYTES, RawRecord, Record, Unreadable, entry_bytes};
 use super::scan::{Frame, Scanner};
 use super::segment::{self, HEADER_BYTES, Segment};
 use super::state::{Kept, Mark, Position, Sparseness, State};
@@ -69,6 +70,16 @@ pub(super) fn recover(
     directory: &Path,
     options: &LogOptions,
 ) -> Result<Recovered, StorageError> {
+    recover_with(disk, directory, options, Handover::new(None, None))
+}
+
+/// Does the same as [`recover`], and shows each record to `handover`.
+pub(super) fn recover_with(
+    disk: &Arc<dyn Disk>,
+    directory: &Path,
+    options: &LogOptions,
+    mut handover: Handover<'_>,
+) -> Result<Recovered, StorageError> {
     let names = disk
         .list(directory)
         .map_err(|e| StorageError::io("list", directory, 0, e))?;
@@ -93,14 +104,21 @@ pub(super) fn recover(
         }
         segments.push(segment::open(&**disk, directory, options.store_id, number)?);
     }
-    replay(directory, options, &segments)
+    let recovered = replay(directory, options, &segments, &mut handover)?;
+    handover.end();
+    Ok(recovered)
 }
 
 fn missing(directory: &Path, number: u64) -> StorageError {
     StorageError::corrupt(&segment::path(directory, number), 0, "the segment is missing")
 }
 
-fn replay(directory: &Path, options: &LogOptions, segments: &[Segment]) -> Result<Recovered, StorageError> {
+fn replay(
+    directory: &Path,
+    options: &LogOptions,
+    segments: &[Segment],
+    handover: &mut Handover<'_>,
+) -> Result<Recovered, StorageError> {
     let mut replay = Replay::new(options);
     for (at, segment) in segments.iter().enumerate() {
         let mut scanner = Scanner::new(segment.clone(), segment.bytes);
@@ -110,7 +128,7 @@ fn replay(directory: &Path, options: &LogOptions, segments: &[Segment]) -> Resul
             let frame = scanner.frame(offset)?;
             match frame.and_then(|frame| replay.check_sequence(&frame).map(|()| frame)) {
                 Ok(frame) => {
-                    replay.frame(segment, offset, &frame)?;
+                    replay.frame(segment, offset, &frame, handover)?;
                     offset = frame.end;
                 }
                 Err(what) => break what,
@@ -173,7 +191,13 @@ impl Replay {
         }
     }
 
-    fn frame(&mut self, segment: &Segment, start: u64, frame: &Frame<'_>) -> Result<(), StorageError> {
+    fn frame(
+        &mut self,
+        segment: &Segment,
+        start: u64,
+        frame: &Frame<'_>,
+        handover: &mut Handover<'_>,
+    ) -> Result<(), StorageError> {
         let first = self.sequence.is_none();
         self.sequence = Some(frame.header.sequence);
         self.vouched = self.vouched.max(frame.header.durable);
@@ -202,6 +226,7 @@ impl Replay {
                 offset,
                 frame_end: frame.end,
             };
+            handover.note(&decoded);
             self.record(segment, position, decoded, first, &mut marks)?;
         }
         self.state.note_written(0, marks);
@@ -284,14 +309,16 @@ impl Replay {
                 format!("the first segment's first frame is not intact: {what}"),
             ));
         }
-        let voucher = scanner.vouches(offset, sequence)?;
+        // I18: only the whole rest of the segment proves that no acknowledged frame follows a gap of zeros.
+        let torn = scanner.last_nonzero(offset)?;
+        let voucher = scanner.vouches(offset..torn.unwrap_or(offset), sequence)?;
         if let Some(voucher) = voucher.filter(|_| !mutant!("damage-counts-as-torn-tail")) {
             let what =
                 format!("{what}, in frame {sequence}; the frame at byte {voucher} says that it was synced");
             return Err(segment.corrupt(offset, what));
         }
         for segment_later in later {
-            if Scanner::new(segment_later.clone(), segment_later.bytes)
+            if Scanner::new(segment_later.clone(), HEADER_BYTES + FRAME_HEADER_BYTES as u64)
                 .frame_header(HEADER_BYTES)?
                 .is_ok()
             {
@@ -309,7 +336,6 @@ impl Replay {
         if self.gone > purged {
             return Err(segment.corrupt(offset, "segments with entries that were not purged are missing"));
         }
-        let torn = scanner.last_nonzero(offset)?;
         let ready = later.first().cloned();
         Ok(Recovered {
             torn,

@@ -1,5 +1,7 @@
 //! Reads a segment from front to back in large pieces.
 
+use std::ops::Range;
+
 use super::record::{self, FRAME_HEADER_BYTES, FrameHeader, RawRecord};
 use super::segment::Segment;
 use crate::codec::Malformed;
@@ -75,21 +77,35 @@ impl Scanner {
         self.window.capacity() > 2 * limits::LOG_READ_BYTES
     }
 
+    /// Moves the window to `offset`. The bytes that it already has from there on are not read again.
     fn load(&mut self, offset: u64, len: usize) -> Result<(), StorageError> {
         let left = usize::try_from(self.limit.saturating_sub(offset)).unwrap_or(usize::MAX);
         let len = len.max(limits::LOG_READ_BYTES).min(left);
+        let start = offset.checked_sub(self.window_offset);
+        let start = start.and_then(|start| usize::try_from(start).ok());
+        let start = start.unwrap_or(usize::MAX).min(self.window.len());
+        let kept = (self.window.len() - start).min(len);
+        self.window.copy_within(start..start + kept, 0);
         if len > self.window.capacity() {
-            // Growing would copy the window, and could double it.
-            self.window = Vec::new();
+            // Growing could double the window.
+            let mut larger = vec![0; len];
+            if let Some((to, from)) = larger.get_mut(..kept).zip(self.window.get(..kept)) {
+                to.copy_from_slice(from);
+            }
+            self.window = larger;
         }
         self.window.resize(len, 0);
         self.window_offset = offset;
-        let read = self.segment.file.read_at(&mut self.window, offset);
+        let (rest, rest_offset) = (
+            self.window.get_mut(kept..).unwrap_or_default(),
+            offset + kept as u64,
+        );
+        let read = self.segment.file.read_at(rest, rest_offset);
         let read = read.map_err(|error| {
             self.window.clear();
-            StorageError::io("read", &self.segment.path, offset, error)
+            StorageError::io("read", &self.segment.path, rest_offset, error)
         })?;
-        self.window.truncate(read);
+        self.window.truncate(kept + read);
         Ok(())
     }
 
@@ -136,10 +152,10 @@ impl Scanner {
         Ok(frame.check_padding().map(|()| frame))
     }
 
-    /// Returns the offset of a frame header in `from..` which proves that frame `sequence` was synced, if there is one.
-    pub(super) fn vouches(&mut self, from: u64, sequence: u64) -> Result<Option<u64>, StorageError> {
-        let mut offset = from.next_multiple_of(record::ALIGNMENT as u64);
-        while offset + FRAME_HEADER_BYTES as u64 <= self.segment.bytes {
+    /// Returns the offset of a frame header that begins in `range` and proves that frame `sequence` was synced, if there is one.
+    pub(super) fn vouches(&mut self, range: Range<u64>, sequence: u64) -> Result<Option<u64>, StorageError> {
+        let mut offset = range.start.next_multiple_of(record::ALIGNMENT as u64);
+        while offset < range.end && offset + FRAME_HEADER_BYTES as u64 <= self.segment.bytes {
             // Most of a segment is often unwritten, and no header begins among zeros.
             if offset.is_multiple_of(ZEROS.len() as u64) && is_zero(self.bytes(offset, ZEROS.len())?) {
                 offset += ZEROS.len() as u64;

@@ -19,8 +19,8 @@ pub(super) const HEADER_BYTES: u64 = 512;
 pub(super) const END_BYTES: u64 = (record::FRAME_HEADER_BYTES + record::RECORD_HEADER_BYTES + 4) as u64;
 /// The size of the first segment. It is small, so that a store with few keys uses little space.
 pub(super) const FIRST_BYTES: u64 = 64 << 10;
-/// The factor by which each segment is larger than the previous one, up to the configured size. A busy log reaches it
-/// after four segments.
+/// The factor by which each segment is larger than the previous one, up to the size that the log aims at. A busy log
+/// reaches it after at most four segments.
 const GROWTH: u64 = 8;
 const EXTENSION: &str = ".wal";
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
@@ -56,7 +56,7 @@ impl Segment {
     }
 }
 
-/// Returns the size of the segment after one of `current_bytes`. `usual_bytes` is the configured size.
+/// Returns the size of the segment after one of `current_bytes`. `usual_bytes` is the size that the log aims at.
 pub(super) const fn next_bytes(current_bytes: u64, usual_bytes: u64) -> u64 {
     let grown = current_bytes.saturating_mul(GROWTH);
     if grown < usual_bytes { grown } else { usual_bytes }

@@ -28,6 +28,7 @@ pub(super) struct Shared {
     health: watch::Sender<LogHealth>,
     /// Whether the disk is full, as in `health`. Checked for every write.
     is_full: AtomicBool,
+    full_since: Mutex<Option<Instant>>,
     closing: AtomicBool,
     /// A segment that is no longer in the directory. Nothing is acknowledged meanwhile (I12).
     lost: Mutex<Option<PathBuf>>,
@@ -42,6 +43,10 @@ pub(super) struct Shared {
     last_syncs: [AtomicU64; 2],
     /// The space that must stay free on the disk when a segment is created in advance.
     kept_free_bytes: AtomicU64,
+    /// The size of the next segments, if the options allow it.
+    aim_bytes: AtomicU64,
+    /// The size of the segment that was created in advance. 0 while there is none.
+    ready_bytes: AtomicU64,
     /// The lock of the data directory, until the writer has ended.
     pub(super) lock: Mutex<Option<Arc<dyn DiskLock>>>,
     pub(super) stats: LogStats,
@@ -55,6 +60,7 @@ impl Shared {
             failure: OnceLock::new(),
             health,
             is_full: AtomicBool::new(false),
+            full_since: Mutex::default(),
             closing: AtomicBool::new(false),
             lost: Mutex::default(),
             is_lost: AtomicBool::new(false),
@@ -63,6 +69,8 @@ impl Shared {
             busy_since: AtomicU64::new(0),
             last_syncs: Default::default(),
             kept_free_bytes: AtomicU64::new(0),
+            aim_bytes: AtomicU64::new(limits::LOG_SEGMENT_BYTES_MAX),
+            ready_bytes: AtomicU64::new(0),
             lock: Mutex::default(),
             stats: LogStats::default(),
         }
@@ -85,6 +93,9 @@ impl Shared {
 
     /// Records whether the next segment can be created.
     pub(super) fn note_space(&self, full: Option<&StorageError>) {
+        let mut since = self.full_since.lock();
+        *since = full.map(|_| since.unwrap_or_else(Instant::now));
+        drop(since);
         self.is_full.store(full.is_some(), Ordering::Release);
         self.health.send_if_modified(|health| match (&*health, full) {
             (LogHealth::Healthy, Some(error)) => {
@@ -175,6 +186,32 @@ impl Shared {
         self.is_full.load(Ordering::Acquire)
     }
 
+    pub(super) fn full_since(&self) -> Option<Instant> {
+        *self.full_since.lock()
+    }
+
+    pub(super) fn aim_at(&self, bytes: u64) {
+        self.aim_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(super) fn aim_bytes(&self) -> u64 {
+        self.aim_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a segment of this size is far larger than new ones.
+    pub(super) fn is_large(&self, segment_bytes: u64) -> bool {
+        segment_bytes / 2 > self.aim_bytes()
+    }
+
+    pub(super) fn note_ready(&self, bytes: u64) {
+        self.ready_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn ready_bytes(&self) -> u64 {
+        self.ready_bytes.load(Ordering::Relaxed)
+    }
+
     /// Marks the log as closed: no more requests arrive, so waiting for space is pointless.
     pub(super) fn close(&self) {
         self.closing.store(true, Ordering::Release);
@@ -262,6 +299,8 @@ pub(super) struct State {
     tail_bytes_max: usize,
     /// Sorted by first log index. The entries up to the next position follow in order.
     positions: Vec<Position>,
+    /// The first entry of each term, as far as the term has readable entries. The entry itself may be purged.
+    term_starts: Vec<LogId>,
     pub(super) segments: BTreeMap<u64, Kept>,
     /// Requests to the writer are numbered. Appends up to this number have been written and can be read from their
     /// segments.
@@ -307,6 +346,14 @@ impl State {
             Some(_) => {}
             None => self.first = entry.log_id.index,
         }
+        let leader = entry.log_id.leader_id;
+        if self
+            .term_starts
+            .last()
+            .is_none_or(|start| start.leader_id != leader)
+        {
+            self.term_starts.push(entry.log_id);
+        }
         self.carried.last = Some(entry.log_id);
         self.tail_bytes += bytes;
         self.tail.push_back(Slot { entry, bytes, ticket });
@@ -350,6 +397,7 @@ impl State {
             self.tail_bytes -= self.tail.pop_back().map_or(0, |slot| slot.bytes);
         }
         self.first = self.first.min(end);
+        self.term_starts.retain(|start| start.index < end);
     }
 
     pub(super) fn purge(&mut self, upto: LogId) {
@@ -362,6 +410,29 @@ impl State {
             self.tail_bytes -= self.tail.pop_front().map_or(0, |slot| slot.bytes);
         }
         self.first = self.first.max(upto.index + 1);
+        let begun = self
+            .term_starts
+            .partition_point(|start| start.index <= self.first);
+        self.term_starts.drain(..begun.saturating_sub(1));
+    }
+
+    /// Returns the id of an entry that can be read.
+    pub(super) fn log_id(&self, index: u64) -> Option<LogId> {
+        let begun = self.term_starts.partition_point(|start| start.index <= index);
+        let start = self.term_starts.get(begun.checked_sub(1)?)?;
+        self.readable()
+            .contains(&index)
+            .then(|| LogId::new(start.leader_id, index))
+    }
+
+    /// Returns the last entry of each term in a range of entries that can be read.
+    pub(super) fn term_ends(&self, first: u64, last: u64) -> Vec<LogId> {
+        let later = self
+            .term_starts
+            .iter()
+            .filter(|start| first < start.index && start.index <= last);
+        let ends = later.map(|start| start.index - 1).chain([last]);
+        ends.filter_map(|index| self.log_id(index)).collect()
     }
 
     /// Records that the writer has written the appends up to `ticket`.
@@ -414,6 +485,25 @@ impl State {
             newer_bytes = newer_bytes.saturating_add(kept.written);
         }
         None
+    }
+
+    /// Does the same, but the files that are kept have at most `files_bytes`.
+    pub(super) fn purgeable_beyond(&self, upto: u64, files_bytes: u64) -> Option<u64> {
+        let mut kept_bytes = 0_u64;
+        // A purge does not free the segment that is being written.
+        self.segments.values().rev().skip(1).find_map(|kept| {
+            let last = kept.last_index.filter(|last| *last <= upto)?;
+            kept_bytes = kept_bytes.saturating_add(kept.segment.bytes);
+            (kept_bytes > files_bytes).then_some(last)
+        })
+    }
+
+    /// Returns the size of the files that would remain after a purge up to this entry.
+    pub(super) fn uncovered_bytes(&self, upto: u64) -> u64 {
+        let mut closed = self.segments.values();
+        let current = closed.next_back();
+        let uncovered = closed.skip_while(|kept| kept.last_index <= Some(upto));
+        uncovered.chain(current).map(|kept| kept.segment.bytes).sum()
     }
 
     /// Returns the total size of the segments in use.

@@ -402,3 +402,105 @@ fn the_directory_stays_locked_until_the_writer_has_ended() {
     block_on(handle.closed());
     assert!(disk.lock(path).is_ok());
 }
+
+/// After a power cut at any step, the log has all entries that are not purged.
+#[test]
+fn large_segments_are_replaced_by_small_ones_and_no_crash_loses_an_entry() {
+    let (disk, images) = (SimDisk::new(1), Arc::new(Mutex::new(Vec::new())));
+    let entries: Vec<Entry> = (0..20).map(|index| entry(index, 100)).collect();
+    block_on(async {
+        let (mut store, handle) = open(Path::new(DIRECTORY), options(), as_dyn(&disk)).unwrap();
+        append(&mut store, entries.clone()).await;
+        assert_eq!(handle.files_bytes(), 128 << 10);
+        let taken = Arc::clone(&images);
+        disk.observe(move |image| taken.lock().push(image));
+        handle.aim_at(16 << 10);
+        while handle.replace_large_segments() {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(handle.files_bytes(), 96 << 10);
+        store.purge_upto(log_id(1, 19)).await.unwrap();
+        append(&mut store, vec![entry(20, 100)]).await;
+        assert_eq!(handle.files_bytes(), 32 << 10);
+    });
+    let images = std::mem::take(&mut *images.lock());
+    assert!(images.len() > 15, "{}", images.len());
+    for (image, seed) in images
+        .iter()
+        .flat_map(|image| (0..8).map(move |seed| (image, seed)))
+    {
+        let image = image.fork(seed);
+        image.power_cut();
+        block_on(async {
+            let (store, _handle) = open(Path::new(DIRECTORY), options(), as_dyn(&image)).unwrap();
+            if store.reader().ends().0.is_none() {
+                assert_eq!(store.reader().entries(..20).await.unwrap(), entries);
+            } else {
+                let first = super::segment::path(Path::new(DIRECTORY), 1);
+                assert!(
+                    image.contents(&first).is_none(),
+                    "a start removes purged segments"
+                );
+            }
+        });
+    }
+}
+
+#[test]
+fn the_ids_of_entries_follow_truncations_and_purges() {
+    let mut state = State::default();
+    let push = |state: &mut State, term, range: std::ops::Range<u64>| {
+        for index in range {
+            let entry = Entry {
+                log_id: log_id(term, index),
+                payload: Payload::Blank,
+            };
+            state.push(entry, 0, 0).unwrap();
+        }
+    };
+    push(&mut state, 1, 0..3);
+    push(&mut state, 2, 3..6);
+    push(&mut state, 3, 6..8);
+    state.truncate_after(Some(log_id(2, 4)));
+    push(&mut state, 4, 5..9);
+    assert_eq!(state.term_ends(0, 8), [log_id(1, 2), log_id(2, 4), log_id(4, 8)]);
+    state.purge(log_id(2, 3));
+    assert_eq!(state.term_ends(4, 8), [log_id(2, 4), log_id(4, 8)]);
+    assert_eq!(
+        [3, 4, 9].map(|index| state.log_id(index)),
+        [None, Some(log_id(2, 4)), None]
+    );
+    // A snapshot from the leader is ahead of the log.
+    state.purge(log_id(5, 20));
+    push(&mut state, 5, 21..23);
+    assert_eq!(state.term_ends(21, 22), [log_id(5, 22)]);
+}
+
+/// I18: this is why a start reads the unused part of the last segment.
+#[test]
+fn frames_after_a_long_gap_of_zeros_are_found() {
+    let (disk, directory) = (SimDisk::new(1), Path::new(DIRECTORY));
+    let large = LogOptions {
+        segment_bytes: 4 << 20,
+        ..options()
+    };
+    block_on(async {
+        let (mut store, _handle) = open(directory, large, as_dyn(&disk)).unwrap();
+        for index in 0..30 {
+            append(&mut store, vec![entry(index, 100_000)]).await;
+        }
+    });
+    let last = recover::recover(&as_dyn(&disk), directory, &options())
+        .unwrap()
+        .segment;
+    let mut bytes = disk.contents(&last.path).unwrap();
+    let header = FrameHeader::decode(&bytes[512..544], last.seed, 512).unwrap();
+    let second = 544 + usize::try_from(header.payload_bytes).unwrap();
+    bytes[second..second + (2 << 20)].fill(0);
+    disk.set_contents(&last.path, &bytes);
+    let refused = recover::recover(&as_dyn(&disk), directory, &options());
+    assert!(
+        matches!(refused, Err(StorageError::Corrupt { .. })),
+        "{refused:?}"
+    );
+}

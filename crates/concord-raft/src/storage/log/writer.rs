@@ -45,6 +45,8 @@ pub(super) enum Request {
     Purge { upto: LogId, ticket: u64 },
     /// Continues in the next segment, if this is the current one. `done` is dropped afterwards.
     EndSegment { number: u64, done: oneshot::Sender<()> },
+    /// Takes the next step to replace the current and the next segment, if they are far larger than new ones.
+    Shrink,
 }
 
 /// The space for any record except an entry, including its header.
@@ -122,13 +124,15 @@ impl Writer {
             segment_last_index: None,
             short_syncs: 0,
         };
-        writer.preallocator.prepare(&writer.segment);
+        writer.preallocator.prepare(&writer.segment, 0);
         if writer.offset == HEADER_BYTES {
             writer.put_small(&Record::Carried(writer.carried.clone()))?;
             writer.write()?;
             writer.sync()?;
         }
         writer.put_seal()?;
+        // The last process may have ended between a purge and the removal of its segments.
+        writer.remove_purged();
         Ok(writer)
     }
 
@@ -157,14 +161,14 @@ impl Writer {
                     done(stored.clone().map_err(io::Error::from));
                 }
                 Request::EndSegment { done, .. } => drop(done),
-                Request::Committed | Request::Truncate { .. } | Request::Purge { .. } => {}
+                Request::Committed | Request::Truncate { .. } | Request::Purge { .. } | Request::Shrink => {}
             }
         }
         self.preallocator.tick();
     }
 
     fn store(&mut self, requests: &[Request]) -> Result<(), StorageError> {
-        let (mut sync, mut purged, mut appended) = (false, None, 0_usize);
+        let (mut sync, mut frees, mut appended) = (false, false, 0_usize);
         for request in requests {
             match request {
                 Request::Append { entries, ticket, .. } => {
@@ -195,29 +199,46 @@ impl Writer {
                     self.carried.purge(*upto);
                     self.sparseness.force();
                     self.ticket = *ticket;
-                    (purged, sync) = (Some(upto.index), true);
+                    frees = true;
                 }
                 Request::EndSegment { number, .. } => {
                     if *number == self.segment.number {
                         self.rotate(0)?;
                     }
                 }
+                Request::Shrink => frees |= self.shrink()?,
             }
         }
         self.put_committed(false)?;
         self.write()?;
         self.publish();
-        if sync {
+        if sync || frees {
             self.sync()?;
         }
         if appended > 0 {
             self.shared.stats.entries_a_sync.record(appended as u64);
         }
-        if let Some(purged) = purged {
-            let gone = self.shared.state.lock().take_purged_segments(purged);
-            self.preallocator.remove(gone);
+        if frees {
+            self.remove_purged();
         }
         Ok(())
+    }
+
+    /// Removes the segments whose entries are all purged. The purge and the start of the current segment are durable.
+    fn remove_purged(&mut self) {
+        if let Some(purged) = self.carried.purged {
+            let gone = self.shared.state.lock().take_purged_segments(purged.index);
+            self.preallocator.remove(gone);
+        }
+    }
+
+    /// Ends a large segment early, if a small one is ready. Returns whether it has. It never waits for disk space.
+    fn shrink(&mut self) -> Result<bool, StorageError> {
+        let ends = self.preallocator.shrink(&self.segment) && self.shared.is_large(self.segment.bytes);
+        if ends {
+            self.rotate(0)?;
+        }
+        Ok(ends)
     }
 
     /// Writes what no caller waits for, when no request has arrived for a while: the commit index, and a proof that the
@@ -441,7 +462,7 @@ impl Writer {
         self.segment = next;
         self.offset = HEADER_BYTES;
         self.sparseness.force();
-        self.preallocator.prepare(&self.segment);
+        self.preallocator.prepare(&self.segment, bytes);
         self.put_small(&Record::Carried(self.carried.clone()))
     }
 }

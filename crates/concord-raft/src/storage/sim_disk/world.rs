@@ -151,6 +151,7 @@ pub(super) struct World {
     pub(super) sync_delay: std::time::Duration,
     capacity: Option<u64>,
     counts: Counts,
+    pub(super) read_bytes: u64,
     observer: Option<Observer>,
 }
 
@@ -172,6 +173,7 @@ impl World {
             sync_delay: std::time::Duration::ZERO,
             capacity: None,
             counts: Counts::default(),
+            read_bytes: 0,
             observer: None,
         }
     }

@@ -41,6 +41,8 @@ struct Machine {
     bytes_max: Option<u64>,
     /// Whether the archive has its default place.
     is_inside: bool,
+    /// `None`: the default, with which a node keeps its log only for the archive.
+    log_entries_kept: Option<u64>,
 }
 
 impl Clock for Machine {
@@ -92,6 +94,7 @@ impl Machine {
             keep: None,
             bytes_max: None,
             is_inside: false,
+            log_entries_kept: Some(5),
         }
     }
 
@@ -101,7 +104,10 @@ impl Machine {
         config.backup.dir = (!self.is_inside).then(|| DIRECTORY.into());
         config.backup.archive_bytes_max = self.bytes_max;
         config.log.segment_bytes = 8 << 10;
-        (config.snapshot.after_entries, config.snapshot.log_entries_kept) = (20, 5);
+        config.snapshot.after_entries = 20;
+        if let Some(entries) = self.log_entries_kept {
+            config.snapshot.log_entries_kept = entries;
+        }
         let node = concord_node::open_with(config, Arc::new(self.clone()))
             .await
             .expect("it starts");
@@ -234,9 +240,12 @@ async fn the_archive_answers_like_the_history_that_was_compacted() {
 
 #[tokio::test(start_paused = true)]
 async fn an_outage_is_reported_and_leaves_a_gap_only_if_the_log_cannot_be_kept() {
-    for (backlog_bytes, gaps) in [(1 << 30, 0), (16 << 10, 1)] {
+    for (backlog_bytes, log_entries_kept, gaps) in
+        [(1 << 30, Some(5), 0), (1 << 30, None, 0), (16 << 10, None, 1)]
+    {
         let machine = Machine {
             backlog_bytes,
+            log_entries_kept,
             ..Machine::new()
         };
         let (db, past) = machine.open().await;

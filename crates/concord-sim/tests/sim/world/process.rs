@@ -66,9 +66,16 @@ impl World {
         config.request_timeout = self.plan.workload.patience;
         config.timing.election_max =
             config.timing.election_min + Duration::from_millis(self.plan.election_spread_ms);
-        config.log.segment_bytes = self.plan.segment_bytes;
+        // The default gives a small state segments of 1 MiB.
+        if self.plan.segment_bytes != 1 << 20 {
+            config.log.segment_bytes = self.plan.segment_bytes;
+        }
         config.snapshot.after_entries = self.plan.snapshot_after_entries;
-        config.snapshot.log_entries_kept = self.plan.snapshot_after_entries / 4;
+        // With the default, the snapshot limits the log that is kept. Only the smallest segments show that.
+        let is_smallest = (self.plan.snapshot_after_entries, self.plan.segment_bytes) == (20, 8 << 10);
+        if !is_smallest || self.plan.seed.is_multiple_of(3) {
+            config.snapshot.log_entries_kept = self.plan.snapshot_after_entries / 4;
+        }
         config.compression.enabled = self.plan.workload.data.has_packed_values;
         config.compression.threshold_bytes = LONG;
         config.voters = self.plan.outage.map(|_| 3);

@@ -101,13 +101,14 @@ impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
             };
             let store = self.files.store.clone();
             let chunks = self.files.chunks::<M>(&self.old_views, "the snapshot", &view);
+            let memory_bytes = M::size_of(&view);
             drop(view);
             let work = move || build(&store, header, chunks);
             let built = self.files.blocking.run_standing_back(work).await;
             drop(attempt);
             match built {
                 Ok(Ok(file)) => {
-                    self.note(&file, meta.last_log_id, covers, began.elapsed());
+                    self.note(&file, meta.last_log_id, (covers, memory_bytes), began.elapsed());
                     return Ok(with_meta(file));
                 }
                 Ok(Err(outgrown)) => self.wait(outgrown.message().to_owned(), began.elapsed()).await,
@@ -162,12 +163,19 @@ impl<M: Machine> SnapshotBuilder<M> {
         }
     }
 
-    fn note(&self, file: &SnapshotFile, last: Option<LogId>, covers: u64, took: Duration) {
+    fn note(
+        &self,
+        file: &SnapshotFile,
+        last: Option<LogId>,
+        (covers, memory_bytes): (u64, Option<u64>),
+        took: Duration,
+    ) {
         self.files.stats.snapshot_micros.record_time(took);
         self.files.report_snapshot(last, file.file_bytes(), Some(took));
         self.backlog.note_took(took);
         let index = last.map_or(0, |last| last.index);
-        self.backlog.covered(covers, index, file.file_bytes());
+        self.backlog
+            .covered(covers, index, file.file_bytes(), memory_bytes);
     }
 
     /// Waits before the next attempt.

@@ -2,15 +2,17 @@
 //! the log.
 //!
 //! ```text
-//!   one thread: the whole log is checked            another: the newest snapshot
-//!          └────────────────────────┬───────────────────────┘
-//!   one thread: log files ──▶ checked ──▶ decoded ──┐ a few pieces ahead
-//!   another:                                        └──▶ Machine::apply ──▶ one view, at the end
+//!   the newest snapshot, and then
+//!   one thread: log files ──▶ checked ──▶ committed entries ──▶ decoded ──┐ a few pieces ahead
+//!   another:                                                              └──▶ Machine::apply ──▶ one view, at the end
 //! ```
 //!
 //! openraft could do this too, but it applies 64 entries at a time and publishes a view for each burst. There are no
 //! readers yet, and after every view the writer must copy the data that it changes next. Without views the state
 //! machine changes in place.
+//!
+//! The entries are applied while the log is opened, so each is read once. If the log turns out to be damaged, the node
+//! drops the state without having published it.
 
 use std::io;
 
@@ -26,10 +28,10 @@ use crate::blocking::Blocking;
 use crate::consensus::message::raft::payload_bytes;
 use crate::consensus::versions;
 use crate::mutants::mutant;
-use crate::storage::log::{Host, LogPieces, LogReader};
+use crate::storage::log::{Handover, Host, LogReader};
 use crate::storage::snapshot_store::SnapshotFile;
 use crate::storage_error::StorageError;
-use crate::types::{Entry, LogId};
+use crate::types::{Entry, LogId, StoredMembership};
 
 /// The number of log pieces or snapshot chunks that are read and decoded in advance.
 const PIECES_AHEAD: usize = 4;
@@ -50,16 +52,40 @@ impl<M: Machine> StateMachine<M> {
         Blocking::new(host).run(work).await
     }
 
-    /// Applies the entries after the snapshot up to `committed`, as far as they can be read, and publishes the
-    /// result. openraft reports missing entries.
+    /// Calls `open`, which opens the log, and applies the entries that it hands over. Blocks.
+    pub(crate) fn replay_while<T: Send>(
+        &mut self,
+        host: Host,
+        open: impl FnOnce(Handover<'_>) -> T + Send,
+    ) -> (T, Result<(), io::Error>) {
+        let snapshot = self.applied;
+        self.replay(host, |apply| {
+            open(Handover::new(snapshot, Some(&mut |entries| apply(Ok(entries)))))
+        })
+    }
+
+    /// Applies the remaining entries up to `committed`, as far as they can be read, and publishes the result. openraft
+    /// reports missing entries. `snapshot` is the last entry of the snapshot.
     pub(crate) async fn recover_log(
         mut self,
         log: LogReader,
-        committed: Option<LogId>,
+        (snapshot, committed): (Option<LogId>, Option<LogId>),
         host: Host,
     ) -> Result<Self, io::Error> {
         self.log = Some(log.clone());
-        let work = move || self.replay_upto(&log, committed, host);
+        let work = move || {
+            // I1: only the end of the log says for certain which entries are committed.
+            let is_confirmed = |applied: LogId| {
+                log.log_id(applied.index) == Some(applied)
+                    && committed.is_some_and(|id| id.index >= applied.index)
+            };
+            if self.applied != snapshot && !self.applied.is_some_and(is_confirmed) {
+                *self.machine.get_mut() = M::empty();
+                (self.applied, self.membership) = (None, StoredMembership::default());
+                self.newest_snapshot(host)?;
+            }
+            self.replay_upto(&log, committed, host)
+        };
         Blocking::new(host).run(work).await
     }
 
@@ -73,10 +99,7 @@ impl<M: Machine> StateMachine<M> {
         let end = committed.map_or(0, |committed| committed.index.saturating_add(1));
         if first < end && log.readable().start <= first {
             let pieces = log.pieces_blocking(first..end);
-            match host {
-                Host::Task => self.replay(pieces)?,
-                Host::Thread => self.replay_beside_reading(pieces)?,
-            }
+            self.replay(host, |apply| pieces.for_each(apply)).1?;
         }
         if self.applied.is_some() {
             self.publish_recovered();
@@ -93,29 +116,41 @@ impl<M: Machine> StateMachine<M> {
         *self.machine.get_mut() =
             restore::<M>(&file, host, self.files.known).map_err(|error| self.files.failed(error))?;
         self.applied = file.header().last_log_id;
-        self.note_snapshot(0, file.file_bytes());
+        self.note_snapshot(file.file_bytes());
         self.adopt(file.header().membership.clone())
     }
 
-    fn replay(&mut self, pieces: LogPieces) -> Result<(), io::Error> {
+    /// Applies the entries that `read` passes to its argument, until the first error. If threads are available, `read`
+    /// runs on another one.
+    fn replay<T: Send>(
+        &mut self,
+        host: Host,
+        read: impl FnOnce(&mut dyn FnMut(Result<Vec<Entry>, StorageError>)) -> T + Send,
+    ) -> (T, Result<(), io::Error>) {
         let files = self.files.clone();
-        pieces
-            .map(|piece| decode_piece(&files, piece))
-            .try_for_each(|piece| self.apply_piece(piece))
-    }
-
-    fn replay_beside_reading(&mut self, pieces: LogPieces) -> Result<(), io::Error> {
-        let files = self.files.clone();
-        std::thread::scope(|scope| {
-            let (ready, taken) = bounded(PIECES_AHEAD);
-            scope.spawn(move || {
-                for piece in pieces.map(|piece| decode_piece(&files, piece)) {
-                    if ready.send(piece).is_err() {
-                        return;
-                    }
+        if host == Host::Task {
+            let mut applied = Ok(());
+            let result = read(&mut |piece| {
+                if applied.is_ok() {
+                    applied = self.apply_piece(decode_piece(&files, piece));
                 }
             });
-            self.apply_pieces(taken)
+            return (result, applied);
+        }
+        let runtime = tokio::runtime::Handle::try_current();
+        std::thread::scope(|scope| {
+            let (ready, taken) = bounded(PIECES_AHEAD);
+            let reader = scope.spawn(move || {
+                // The log uses the clock of the runtime.
+                let _entered = runtime.as_ref().map(tokio::runtime::Handle::enter);
+                // After an error, no thread takes the pieces.
+                read(&mut |piece| drop(ready.send(decode_piece(&files, piece))))
+            });
+            let applied = self.apply_pieces(taken);
+            let result = reader
+                .join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            (result, applied)
         })
     }
 

@@ -45,7 +45,11 @@ fn bench() -> Bench {
         watching: None,
     };
     let sole_voter = Arc::new(SoleVoter::new(NodeId::new(1)));
-    let backlog = Arc::new(Backlog::new(crate::config::SnapshotConfig::default()));
+    let backlog = Arc::new(Backlog::new(crate::storage::sizes::Sizes::new(
+        crate::config::LogConfig::default(),
+        crate::config::SnapshotConfig::default(),
+        None,
+    )));
     let machine = StateMachine::new(
         publisher,
         Arc::default(),
