@@ -234,7 +234,13 @@ tests:
       - series: 'concord_disk_free_bytes{job="concord", instance="a"}'
         values: "1000000000x20"
       - series: 'concord_snapshot_bytes{job="concord", instance="a"}'
-        values: "100000000x10 400000000x10"
+        values: "100000000x20"
+      - series: 'concord_log_bytes{job="concord", instance="a"}'
+        values: "100000000x20"
+      - series: 'concord_store_data_bytes{job="concord", instance="a"}'
+        values: "100000000x20"
+      - series: 'concord_store_history_bytes{job="concord", instance="a"}'
+        values: "100000000x10 200000000x10"
     alert_rule_test:
       - eval_time: 9m
         alertname: ConcordDiskFillsUp
@@ -247,7 +253,7 @@ tests:
               severity: warning
             exp_annotations:
               summary: "the disk of a has 953.7MiB left"
-              description: "The next snapshot and the log after it need about that much space. If the disk fills up, the node rejects new data."
+              description: "The log and the snapshots need four times the data and history, plus 32 MiB. The node shortens the history, and then rejects new data."
               runbook: "docs/operations/runbook.md#concorddiskfillsup"
 
   - name: a lost quorum alerts at once, and another cluster only if it stays

@@ -195,13 +195,14 @@ groups:
           runbook: "docs/operations/runbook.md#concorddiskfull"
       - alert: ConcordDiskFillsUp
         expr: |-
-          concord_disk_free_bytes < 2 * concord_snapshot_bytes + 5e8
+          concord_disk_free_bytes
+          < 4 * (concord_store_data_bytes + concord_store_history_bytes) + 32 * 2^20 - concord_snapshot_bytes - concord_log_bytes
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "the disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
-          description: "The next snapshot and the log after it need about that much space. If the disk fills up, the node rejects new data."
+          description: "The log and the snapshots need four times the data and history, plus 32 MiB. The node shortens the history, and then rejects new data."
           runbook: "docs/operations/runbook.md#concorddiskfillsup"
       - alert: ConcordFilesRunOut
         expr: |-

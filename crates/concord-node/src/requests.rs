@@ -8,4 +8,5 @@ pub(crate) mod full_disk;
 pub mod not_found;
 pub mod rates;
 pub mod service;
+pub(crate) mod short_disk;
 pub mod watch;

@@ -1,10 +1,14 @@
 //! Selects the commands that a node with a full disk accepts.
 //!
 //! The space that is left for the log is a reserve. Commands that free space may always use it. Renewals and logins may
-//! use it at a limited rate: without them, all locks would end, and no user could delete anything.
+//! use it at a limited rate: without them, all locks would end, and no user could delete anything. New data first waits a
+//! moment, because the next snapshot often frees space.
 
-use concord_core::Command;
+use std::time::Duration;
+
 use concord_core::facts::Space;
+use concord_core::{Command, Store};
+use concord_raft::node::Node;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -14,6 +18,28 @@ use crate::error::{Error, ErrorKind};
 const RENEWALS_MAX: u64 = 50_000;
 /// The same for logins, which are larger.
 const LOGINS_MAX: u64 = 5_000;
+/// How often a write that waits for space looks at the disk.
+const ROOM_LOOK: Duration = Duration::from_millis(10);
+
+/// Returns the error for new data.
+pub(crate) fn no_room() -> Error {
+    let message = "the disk of this node is full: it accepts no new data, only deletes, compaction, renewals and logins";
+    Error::new(ErrorKind::Overloaded, message).with("reason", "disk_full".to_owned())
+}
+
+/// Waits while a full disk may get space. It leaves half of the time to the write itself.
+pub(crate) async fn wait_for_room(node: &Node<Store>, deadline: Instant) -> Result<(), Error> {
+    let now = Instant::now();
+    let until = now + deadline.saturating_duration_since(now) / 2;
+    while node.may_get_room() && Instant::now() < until {
+        tokio::time::sleep(ROOM_LOOK).await;
+    }
+    if node.is_disk_full() {
+        Err(no_room())
+    } else {
+        Ok(())
+    }
+}
 
 /// The renewals and logins that may still use the reserve. They are counted apart, so that renewals block no login.
 #[derive(Debug)]
@@ -41,7 +67,7 @@ impl Allowance {
 
     fn take(&mut self) -> bool {
         let seconds = self.filled_at.elapsed().as_secs();
-        self.filled_at += std::time::Duration::from_secs(seconds);
+        self.filled_at += Duration::from_secs(seconds);
         self.left = self.left.saturating_add(seconds).min(self.most);
         self.left
             .checked_sub(1)
@@ -60,20 +86,16 @@ impl Reserve {
 
     /// Checks that a command may use the reserve of a full disk, and counts it.
     pub(crate) fn admit(&self, command: &Command) -> Result<(), Error> {
-        let (message, reason) = match command.facts().space {
-            Space::Frees => return Ok(()),
-            Space::Renews if self.renewals.lock().take() => return Ok(()),
-            Space::LogsIn if self.logins.lock().take() => return Ok(()),
-            Space::Renews | Space::LogsIn => (
-                "the disk of this node is full, and its reserve for renewals and logins is used up: use another node",
-                "disk_reserve",
-            ),
-            Space::Adds => (
-                "the disk of this node is full: it accepts no new data, only deletes, compaction, renewals and logins",
-                "disk_full",
-            ),
-        };
-        Err(Error::new(ErrorKind::Overloaded, message).with("reason", reason.to_owned()))
+        match command.facts().space {
+            Space::Frees => Ok(()),
+            Space::Renews if self.renewals.lock().take() => Ok(()),
+            Space::LogsIn if self.logins.lock().take() => Ok(()),
+            Space::Renews | Space::LogsIn => {
+                let message = "the disk of this node is full, and its reserve for renewals and logins is used up: use another node";
+                Err(Error::new(ErrorKind::Overloaded, message).with("reason", "disk_reserve".to_owned()))
+            }
+            Space::Adds => Err(no_room()),
+        }
     }
 }
 
@@ -141,7 +163,7 @@ mod tests {
         assert_eq!(admitted(&Command::LeaseKeepAlive { lease }), 50_000);
         assert_eq!(admitted(&login), 5_000);
         assert!(reserve.admit(&Command::LeaseRevoke { lease }).is_ok());
-        tokio::time::advance(std::time::Duration::from_secs(3)).await;
+        tokio::time::advance(Duration::from_secs(3)).await;
         assert_eq!(admitted(&login), 3);
     }
 }

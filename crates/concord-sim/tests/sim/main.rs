@@ -37,6 +37,7 @@ mod panics;
 mod parallel;
 mod plan;
 mod scenario;
+mod short_disk;
 mod slow;
 mod surroundings;
 mod trace;

@@ -29,6 +29,7 @@ use crate::limits::REQUEST_TIMEOUT;
 use crate::memory::budget::{Budget, OldView};
 use crate::observability::metrics::Operation;
 use crate::requests::authorizer::Caller;
+use crate::requests::short_disk;
 use crate::surroundings::Surroundings;
 
 const MIB: u64 = 1 << 20;
@@ -82,6 +83,7 @@ pub(super) fn report(
             _ = stopped.wait_for(Option::is_some) => {}
             () = keep_reporting(&node, &budget, &*around, stated, keeps_capacity) => {}
             () = keep_history_small(&node, &budget) => {}
+            () = short_disk::keep_history_within_disk(&node) => {}
             () = count_old_views(&node, &budget) => {}
         }
     }

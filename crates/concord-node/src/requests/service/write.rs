@@ -11,17 +11,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_auth::{Authorized, Principal, authorize, authorize_or_return};
+use concord_core::facts::Space;
 use concord_core::limits::RESERVE_TTL_MS_MAX;
 use concord_core::reply::{Quota, Rejection, Reply};
 use concord_core::request::Request;
 use concord_core::view::ReadView;
 use concord_core::{Command, LogIndex, MachineVersion};
+use concord_raft::node::Node;
 use tokio::time::Instant;
 
 use super::{FRESH, Service, is_refusal, number};
 use crate::error::{Error, ErrorKind};
 use crate::requests::authorizer::{Caller, unauthorized};
 use crate::requests::compression::{self, CompressionMode, Encoding};
+use crate::requests::full_disk;
 use crate::requests::not_found::{Named, refusal};
 
 /// A command that was authorized by one revision of the policy.
@@ -234,33 +237,45 @@ impl Service {
         self.send(bytes, deadline).await
     }
 
-    /// Encodes a command for the log. A large one first waits for its memory, which its bytes then keep.
+    /// Encodes a command for the log. A large one first waits for its memory, which its bytes then keep. New data also
+    /// waits for a full disk that is about to get space.
     fn prepare(&self, request: Authorized<Request>, packing: CompressionMode, deadline: Instant) -> Encoding {
         let (request, config) = (request.into_request(), self.compression);
-        if let Err(refused) = self.admit_write(&request) {
-            return compression::encoded(Err(refused));
-        }
-        let Some(admission) = self
-            .views
-            .peek(|latest| self.budget.admission(&request.command, &latest.view))
-        else {
-            return compression::encode(config, packing, request);
+        let full_node = match self.admit_write(&request) {
+            Ok(Disk::HasRoom) => None,
+            Ok(Disk::MayGetRoom) => Some(Node::clone(&self.node)),
+            Err(refused) => return compression::encoded(Err(refused)),
         };
+        let admission = self
+            .views
+            .peek(|latest| self.budget.admission(&request.command, &latest.view));
+        if admission.is_none() && full_node.is_none() {
+            return compression::encode(config, packing, request);
+        }
         Encoding::Right(Box::pin(async move {
+            if let Some(node) = full_node {
+                full_disk::wait_for_room(&node, deadline).await?;
+            }
+            let Some(admission) = admission else {
+                return compression::encode(config, packing, request).await;
+            };
             let reserved = admission.reserve(deadline).await?;
             admission.pass(compression::encode(config, packing, request).await?, reserved)
         }))
     }
 
     /// Rejects what apply would reject, before it takes space in the log.
-    fn admit_write(&self, request: &Request) -> Result<(), Error> {
+    fn admit_write(&self, request: &Request) -> Result<Disk, Error> {
         self.check_writable()?;
         request.check(number(self.value_bytes_max))?;
         self.check_own_memory(&request.command)?;
-        if self.node.is_disk_full() {
-            self.reserve.admit(&request.command)?;
+        if !self.node.is_disk_full() {
+            return Ok(Disk::HasRoom);
         }
-        Ok(())
+        if request.command.facts().space == Space::Adds && self.node.may_get_room() {
+            return Ok(Disk::MayGetRoom);
+        }
+        self.reserve.admit(&request.command).map(|()| Disk::HasRoom)
     }
 
     /// Like [`Service::send`], but turns the rejection by an index into an error that names the record.
@@ -300,9 +315,18 @@ impl Service {
     }
 
     async fn send(&self, bytes: Bytes, deadline: Instant) -> Result<Result<Reply, Rejection>, Error> {
+        if !self.node.has_room_for(bytes.len()) {
+            return Err(full_disk::no_room());
+        }
         let proposed = self.propose_traced(bytes, deadline).await;
         Ok(compression::unpacked(proposed?).await?.into_result())
     }
+}
+
+/// What the disk allows an admitted write.
+enum Disk {
+    HasRoom,
+    MayGetRoom,
 }
 
 /// Converts the rejection of a lease that is too long for the reserve of a full store.

@@ -74,7 +74,7 @@ struct MachineBody {
     held_back_by: Vec<u64>,
 }
 
-/// Positions in the Raft log. 0: none.
+/// Positions in the Raft log, where 0 means none, and the sizes of its files.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 struct LogBody {
@@ -88,6 +88,10 @@ struct LogBody {
     snapshot: u64,
     /// The last purged entry.
     purged: u64,
+    /// The size of the log's files in bytes, including their unused parts.
+    bytes: u64,
+    /// The size of the newest snapshot in bytes.
+    snapshot_bytes: u64,
 }
 
 /// The stored data.
@@ -190,6 +194,8 @@ pub(super) fn status(node: &LocalNode) -> Result<StatusAnswer, Error> {
             applied: status.applied_index.get(),
             snapshot: status.snapshot_index.get(),
             purged: status.purged_index.get(),
+            bytes: node.service().node().log_files_bytes(),
+            snapshot_bytes: node.service().node().snapshot_bytes().0,
         },
         storage: StorageBody {
             keys: statistics.usage.keys,

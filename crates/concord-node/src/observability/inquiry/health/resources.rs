@@ -12,6 +12,8 @@ const WARNING_PERCENT: u64 = 80;
 const MEMORY_DEGRADED_PERCENT: u64 = 90;
 /// The free space that a disk should have in addition to two snapshots.
 const DISK_RESERVE_BYTES: u64 = 500_000_000;
+/// With less free space, a disk counts as full, also if the log has not needed its next segment yet.
+const DISK_FREE_BYTES_MIN: u64 = 4 << 20;
 /// How many failed indexes get a finding of their own.
 const INDEXES_NAMED_MAX: usize = 16;
 
@@ -75,7 +77,11 @@ impl Cluster {
                 .snapshot_bytes
                 .saturating_mul(2)
                 .saturating_add(DISK_RESERVE_BYTES);
-            if vitals.is_disk_full {
+            if vitals.is_disk_full
+                || vitals
+                    .disk_free_bytes
+                    .is_some_and(|free| free < DISK_FREE_BYTES_MIN)
+            {
                 check.add_of(member, Degraded, "has a full disk", advice);
             } else if let Some(free) = vitals.disk_free_bytes.filter(|free| *free < needed) {
                 let message = format!("has {} free, and should have {}", size(free), size(needed));
