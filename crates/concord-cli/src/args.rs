@@ -147,6 +147,7 @@ pub(crate) enum Command {
     /// process serves it.
     Serve(ServeArgs),
     /// Record that a data directory was moved and is no copy, so that it continues its backups, archive and audit log.
+    /// Also accepts a new folder at its backup.dir.
     AcceptMove(AcceptMoveArgs),
     /// Measure the speed of the cluster from here: many callers read and write, and each answer is checked.
     /// Deletes its keys afterwards.

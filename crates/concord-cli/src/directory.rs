@@ -1,19 +1,23 @@
 //! `--dir` and `concord console`: commands for the data directory of a program, which need not serve HTTP.
 //!
 //! The command is a guest of that directory. What it would ask the routes of a server, it asks the same routes in its
-//! own process, which use the guest. Only the console opens a port.
+//! own process, which use the guest. Only the console opens a port. Where `concord serve` is the program, the command is
+//! a client of that server.
 
 mod opener;
+mod starter;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use concord_auth::{Permission, Permissions};
 use concord_http::{Gateway, GuestRoutes};
 use concord_input::value::Origin;
 use concord_kv::config::AuditConfig;
-use concord_kv::interface::directory::{Opener, ProgramState, Survey, accept_move, survey};
+use concord_kv::interface::directory::{
+    Opener, ProgramState, SettingsFile, Survey, accept_backup_folder, accept_move, survey,
+};
 use concord_kv::{Concord, Config, Secret};
 use concord_remote::http::Client;
 use futures::FutureExt as _;
@@ -43,6 +47,8 @@ pub(crate) struct Directory {
     pub(crate) is_member: bool,
     /// Why this command cannot load `concord.toml`, although no owner has loaded it either.
     pub(crate) settings_error: Option<String>,
+    /// Whether the command has reached `concord serve`, or why not. `None` if it has not tried.
+    pub(crate) server: Option<Result<(), String>>,
     found: Survey,
 }
 
@@ -57,19 +63,30 @@ impl Directory {
         let timeout = timeout.min(concord_kv::limits::REQUEST_TIMEOUT_MAX);
         // A command blocks on its input and output. If it is the owner, its guests must not wait for that.
         let mut config = Config::at(path).request_timeout(timeout).own_thread();
+        let mut start = starter::of_this_program();
         let settings_error = match node::settings_file(path) {
+            // A file that declares nothing has the settings of `concord start`. No server can use it, so none is started.
+            Ok(None) if path.join(SettingsFile::NAME).exists() => {
+                start = None;
+                None
+            }
             Ok(file) => {
                 config.settings_file = file.map(Arc::new);
                 None
             }
             Err(error) => (!survey(&config).knows_settings_file()).then(|| error.to_string()),
         };
-        if let Some(error) = settings_error.as_ref().filter(|_| opener == Opener::Command) {
-            output::note(&format!("the present concord.toml does not apply: {error}"));
-        }
         let config = with_secrets(config);
         let found = survey(&config);
-        let opened = Concord::open_as(config, opener).await?;
+        let opened = match start {
+            Some(start) => Concord::open_as_client(config, opener, start).await?,
+            None => Concord::open_as(config, opener).await?,
+        };
+        if opener == Opener::Command
+            && let Some(error) = &settings_error
+        {
+            output::note(&format!("the present concord.toml does not apply: {error}"));
+        }
         opened.notes.iter().for_each(|note| output::note(note));
         if opened.program == ProgramState::OutOfSight {
             output::note(&format!("{OUT_OF_SIGHT}. The data may be old"));
@@ -81,6 +98,7 @@ impl Directory {
             is_reader: opened.is_reader,
             is_member: found.member_by().is_some(),
             settings_error,
+            server: opened.server,
             found,
         })
     }
@@ -110,10 +128,12 @@ impl Directory {
         args: &ClientArgs,
     ) -> Result<(Self, Client), CliError> {
         let directory = Self::open(path, opener, args.timeout, args.token_file.as_deref()).await?;
+        let db = directory.db.clone();
+        // Most commands use only the handle, and building the routes would take longer than their call.
         let routes =
-            GuestRoutes::new(directory.db.clone()).map_err(|error| CliError::io("cannot start", error))?;
+            LazyLock::new(move || GuestRoutes::new(db).expect("the description of the routes is constant"));
         let client = Client::in_process(args.timeout.saturating_add(ROUTES_GRACE), move |request| {
-            let routes = routes.clone();
+            let routes = GuestRoutes::clone(&routes);
             let answer = async move {
                 let response = routes.call::<reqwest::Body>(request.try_into()?).await;
                 Ok(response.map(reqwest::Body::wrap_stream).into())
@@ -199,13 +219,16 @@ pub(crate) async fn check_auditor(path: &Path, args: &ClientArgs) -> Result<(), 
 
 /// `concord accept-move`
 pub(crate) fn accept(args: &AcceptMoveArgs) -> Result<(), CliError> {
-    let (mut out, path) = (Out::new(Output::Table), args.directory.display());
-    match accept_move(&args.directory)? {
-        Some(former) => out.line(format!(
-            "{path} continues the backups, the archive and the audit log of {former}"
-        ))?,
-        None => out.line(format!("{path} has not moved"))?,
-    }
+    let mut out = Out::new(Output::Table);
+    let path = args.directory.display();
+    let line = if let Some(former) = accept_move(&args.directory)? {
+        format!("{path} continues the backups, the archive and the audit log of {former}")
+    } else if let Some(folder) = accept_backup_folder(&args.directory)? {
+        format!("{path} continues its backups in the folder that is now at {folder}")
+    } else {
+        format!("{path} has not moved")
+    };
+    out.line(line)?;
     out.flush()
 }
 

@@ -42,6 +42,10 @@ pub fn provide_serve(serve: Serve) {
     SERVE.get_or_init(|| serve);
 }
 
+pub(crate) fn has_serve() -> bool {
+    SERVE.get().is_some()
+}
+
 pub(crate) fn serve(args: &ServeArgs) -> Result<(), CliError> {
     SERVE.get().ok_or_else(missing)?(args)
 }

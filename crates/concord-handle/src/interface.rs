@@ -43,12 +43,13 @@ pub use crate::concord::{predicate, ttl_millis};
 #[doc(hidden)]
 pub mod directory {
     pub use concord_node::directory::{
-        GuestLock, HeldFile, Opener, ProgramState, SettingsFile, Survey, accept_move, check_other_views,
-        is_locked, server, settings_id,
+        GuestLock, HeldFile, Opener, ProgramState, SettingsFile, Survey, accept_backup_folder, accept_move,
+        check_other_views, is_locked, server, settings_id,
     };
 
     pub use crate::concord::shared::{
-        GuestUpload, Intent, Opened, check_server, forget_cluster, note_restore, stands_in, survey,
+        GuestUpload, Intent, Opened, StartServer, check_server, forget_cluster, note_restore, stands_in,
+        survey,
     };
     pub use crate::os::for_interfaces::*;
 }

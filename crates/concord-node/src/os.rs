@@ -7,7 +7,10 @@ use std::io;
 use std::path::Path;
 
 pub use self::files::boot_id;
-pub(crate) use self::files::{create_readable, device_number, file_system_bytes, inode_of, user, user_of};
+pub(crate) use self::files::{
+    create_readable, created_ns, device_number, file_system_bytes, inode_of, keeping_owner, user, user_of,
+    volume_id,
+};
 
 /// Checks that this process may create files in a directory.
 #[cfg(unix)]

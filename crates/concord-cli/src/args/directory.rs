@@ -8,8 +8,8 @@ use super::positive_duration;
 
 /// The id of `--dir` after a client command.
 pub(crate) const DIR: &str = "shared_dir";
-pub(super) const DIR_HELP: &str = "Use this data directory instead of a server. If a program has it open as `shared`, the \
-                                   command goes to that program";
+pub(super) const DIR_HELP: &str = "Use this data directory instead of a server. The command goes to its `concord serve`, or to \
+                                   a program that has it open as `shared`";
 
 #[derive(Debug, Args)]
 pub(crate) struct ConsoleArgs {
@@ -29,7 +29,7 @@ pub(crate) struct ConsoleArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct AcceptMoveArgs {
-    /// The data directory, at its new path.
+    /// The data directory, at its present path.
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(crate) directory: PathBuf,
 }
@@ -53,8 +53,9 @@ pub struct ServeArgs {
     /// Stop the running server, after its overdue work. Clients keep their locks, and start a server when they need one.
     #[arg(long, conflicts_with_all = ["idle", "foreground", "detached", "service", "restart"])]
     pub stop: bool,
-    /// Restart the server with the installed program and the present concord.toml. Clients keep their locks.
-    #[arg(long, conflicts_with_all = ["foreground", "detached", "service"])]
+    /// Restart the server with the installed program and the present concord.toml, and upgrade the store. Clients keep
+    /// their locks. A mistake leaves the running server alone.
+    #[arg(long, conflicts_with = "service")]
     pub restart: bool,
     /// This process is the detached server.
     #[arg(long, hide = true, conflicts_with = "foreground")]

@@ -5,6 +5,7 @@ mod group;
 mod guard;
 mod helper;
 mod job;
+mod new_owner;
 mod pause;
 
 use std::fs::File;
@@ -23,6 +24,7 @@ use tokio::signal::unix::{Signal as Listener, SignalKind, signal};
 
 pub(crate) use self::guard::run_if_guard;
 pub(crate) use self::job::Job;
+pub(crate) use self::new_owner::NewOwner;
 use super::Signal;
 
 /// Returns whether the process has a limit that counts addresses, and not only the memory in use.

@@ -17,6 +17,24 @@ use super::Signal;
 
 pub(crate) const HOME: &str = "USERPROFILE";
 
+/// A new file inherits the access list of its folder, so no file needs another owner.
+#[derive(Debug)]
+pub(crate) enum NewOwner {}
+
+impl NewOwner {
+    pub(crate) const fn of(_: &Path) -> io::Result<Option<Self>> {
+        Ok(None)
+    }
+
+    pub(crate) const fn user(&self) -> u32 {
+        match *self {}
+    }
+
+    pub(crate) const fn hand_over(&self) -> io::Result<()> {
+        match *self {}
+    }
+}
+
 // Flags of `SetConsoleMode`.
 const ENABLE_PROCESSED_INPUT: u32 = 1;
 const ENABLE_LINE_INPUT: u32 = 2;

@@ -153,7 +153,7 @@ impl<'a> Backups<'a> {
     }
 
     /// Creates a backup: a consistent snapshot of all replicated data. When this returns, the backup is durable.
-    /// Writes continue in the meantime.
+    /// Writes continue in the meantime. It then applies the retention of the settings, unless the level is `Eventual`.
     ///
     /// # Errors
     ///
@@ -169,7 +169,28 @@ impl<'a> Backups<'a> {
         {
             tracing::error!(%error, "a requested backup failed");
         }
+        // An eventual backup may lack writes, so it must not displace a backup that has them.
+        if made.is_ok() && self.consistency != ReadConsistency::Eventual {
+            self.apply_retention(self.node()?.service().backups().keep).await;
+        }
         made
+    }
+
+    /// Removes the backups that the settings do not keep. The new backup exists, so a failure is only logged.
+    async fn apply_retention(&self, keep: KeepBackups) {
+        if keep == KeepBackups::default() {
+            return;
+        }
+        let cleaned = match self.clean_up(keep, false).await {
+            Ok(cleaned) => cleaned,
+            Err(error) => return tracing::error!(%error, "old backups could not be removed"),
+        };
+        if !cleaned.removed.is_empty() {
+            tracing::info!(removed = cleaned.removed.len(), "removed old backups");
+        }
+        if !cleaned.damaged.is_empty() {
+            tracing::warn!(names = ?cleaned.damaged, "keeping damaged backups, which do not count");
+        }
     }
 
     /// Counts an attempt to create a backup, and reports it to the program.
@@ -306,8 +327,8 @@ impl<'a> Backups<'a> {
         self.node()?.administer(AdminAction::Backup, facts, remove).await
     }
 
-    /// Deletes the backups of this cluster that `keep` does not retain. It never deletes the newest intact backup or a
-    /// damaged file. With `dry_run`, it only returns what it would delete.
+    /// Deletes the backups of this cluster that `keep` does not retain. It never deletes the newest intact backup, a
+    /// damaged file, or a file that a person has named. With `dry_run`, it only returns what it would delete.
     ///
     /// # Errors
     ///

@@ -13,6 +13,7 @@ use concord_raft::ports::Clock;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::backups::archive::{Past, Plan};
+use crate::backups::backup::KeepBackups;
 use crate::backups::restricted::Restricted;
 use crate::configuration::settings::standing::Standing;
 use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
@@ -33,6 +34,8 @@ pub struct BackupPlace {
     /// The directory for them in the data directory, where plain files do no harm.
     private: PathBuf,
     interval: Option<std::time::Duration>,
+    /// The retention that applies after each new backup.
+    pub(super) keep: KeepBackups,
     /// Makes the schedule look at the backups now, once it runs. It drops the inner sender afterwards.
     pub(super) schedule: OnceLock<mpsc::Sender<oneshot::Sender<()>>>,
     pub(crate) counts: BackupCounts,
@@ -82,6 +85,10 @@ impl BackupPlace {
             arriving,
             private: beside,
             interval: config.interval,
+            keep: KeepBackups {
+                count: config.keep_count,
+                days: config.keep_days,
+            },
             schedule: OnceLock::new(),
             counts: BackupCounts::default(),
             is_bucket: config.s3.is_some(),

@@ -2,6 +2,7 @@
 
 pub(crate) mod error;
 pub(crate) mod opener;
+pub(crate) mod role;
 pub(crate) mod s3;
 pub(crate) mod standing;
 pub(crate) mod temporary;
@@ -33,10 +34,10 @@ pub struct BackupConfig {
     pub s3: Option<S3Config>,
     /// How often the leader creates a backup; at least one second. `None`: only on request.
     pub interval: Option<Duration>,
-    /// The number of newest backups to keep after each scheduled backup. With `keep_days`, a backup must meet both
+    /// The number of newest backups to keep after each new backup. With `keep_days`, a backup must meet both
     /// conditions.
     pub keep_count: Option<usize>,
-    /// The number of days for which backups are kept, checked after each scheduled backup. The newest complete backup
+    /// The number of days for which backups are kept, checked after each new backup. The newest complete backup
     /// is always kept.
     pub keep_days: Option<u64>,
     /// Whether committed changes go to an archive in the directory or bucket, within about a second.

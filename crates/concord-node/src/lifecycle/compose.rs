@@ -46,6 +46,7 @@ use crate::backups::archive::Plan;
 use crate::backups::location::BackupPlace;
 use crate::configuration::certificates::Certificates;
 use crate::configuration::config::{Config, ConfigError, PeerConfig};
+use crate::configuration::settings::role::Role;
 use crate::lifecycle::background::state::watch_state;
 use crate::lifecycle::background::uses;
 use crate::lifecycle::first_token::Root;
@@ -449,7 +450,7 @@ fn service_config(config: &Config, around: &Arc<dyn Surroundings>) -> ServiceCon
         watches_max: config.watches_max,
         memory_bytes: config.memory_bytes,
         keeps_capacity: config.standing.keeps_capacity,
-        guards_memory: config.is_on_demand,
+        guards_memory: config.role() == Role::Server,
         compression: config.compression,
         slow_request: config.slow_request,
         surroundings: Arc::clone(around),

@@ -13,6 +13,7 @@
 
 mod access;
 mod applied;
+mod backup_folder;
 mod copy;
 mod declared;
 mod fence;
@@ -29,6 +30,7 @@ mod unused;
 
 pub use self::access::{LastOwner, Refusal};
 pub use self::applied::lacking_safeguards;
+pub use self::backup_folder::accept_backup_folder;
 pub use self::copy::accept_move;
 pub use self::declared::{GuestDeclaration, record_settings_file, settings_id};
 pub use self::locks::{GuestLock, HeldFile, is_locked};
@@ -39,4 +41,5 @@ pub use self::reader::{Fingerprint, Time};
 pub use self::survey::Survey;
 pub use crate::configuration::config::declaration::SettingsFile;
 pub use crate::configuration::settings::opener::Opener;
+pub use crate::configuration::settings::role::Role;
 pub use crate::os::boot_id;

@@ -20,6 +20,40 @@ pub(crate) fn create_readable(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
+/// Returns when a file was created, in nanoseconds since 1970, if its file system records that. No copy can keep this time.
+#[cfg(target_os = "linux")]
+pub(crate) fn created_ns(path: &Path) -> Option<u64> {
+    use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+    let found = statx(CWD, path, AtFlags::empty(), StatxFlags::BTIME).ok()?;
+    if found.stx_mask & StatxFlags::BTIME.bits() == 0 || found.stx_btime.tv_sec == 0 {
+        return None;
+    }
+    let seconds = u64::try_from(found.stx_btime.tv_sec).ok()?;
+    seconds
+        .checked_mul(1_000_000_000)?
+        .checked_add(found.stx_btime.tv_nsec.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) const fn created_ns(_: &Path) -> Option<u64> {
+    None
+}
+
+/// Returns the id of an ext4 volume. Other file systems may derive theirs from the device, which can change at a boot.
+#[cfg(target_os = "linux")]
+pub(crate) fn volume_id(path: &Path) -> Option<u64> {
+    const EXT4: i128 = 0xef53;
+    if i128::from(rustix::fs::statfs(path).ok()?.f_type) != EXT4 {
+        return None;
+    }
+    Some(rustix::fs::statvfs(path).ok()?.f_fsid)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) const fn volume_id(_: &Path) -> Option<u64> {
+    None
+}
+
 #[cfg(unix)]
 mod system {
     use std::fs::{File, Permissions};
@@ -48,6 +82,16 @@ mod system {
         let path = std::path::absolute(path).ok()?;
         let system = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
         Some(system.f_blocks.saturating_mul(system.f_frsize)).filter(|bytes| *bytes > 0)
+    }
+
+    /// Runs `replace`. If this process is root, it gives the new file the user and the group of the former one.
+    pub(crate) fn keeping_owner(path: &Path, replace: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let former = path.symlink_metadata()?;
+        replace()?;
+        if !rustix::process::geteuid().is_root() || former.uid() == 0 {
+            return Ok(());
+        }
+        std::os::unix::fs::lchown(path, Some(former.uid()), Some(former.gid()))
     }
 
     pub(super) fn make_readable(file: &File) -> io::Result<()> {
@@ -79,6 +123,10 @@ mod system {
 
     pub(crate) const fn file_system_bytes(_: &Path) -> Option<u64> {
         None
+    }
+
+    pub(crate) fn keeping_owner(_: &Path, replace: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        replace()
     }
 
     pub(super) const fn make_readable(_: &File) -> io::Result<()> {

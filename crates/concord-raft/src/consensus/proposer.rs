@@ -114,7 +114,9 @@ pub enum ProposeError {
 
 fn held_back(by: &[NodeId]) -> String {
     if by.is_empty() {
-        return "until all its members support a newer one".to_owned();
+        return "until all its members support a newer one. To upgrade a directory that `concord serve` serves, run \
+                `concord serve --restart` on it"
+            .to_owned();
     }
     let nodes: Vec<String> = by.iter().map(|node| format!("node {node}")).collect();
     format!("held back by {}", nodes.join(", "))

@@ -95,7 +95,7 @@ impl<M: Machine> Inner<M> {
         if needs <= self.engine.cluster_version().version {
             return Ok(());
         }
-        if needs <= self.engine.versions.own().machine {
+        if needs <= self.engine.versions.own().machine && !self.keeps_version() {
             let end = deadline.min(Instant::now() + RAISE_TIMEOUT);
             tokio::select! {
                 biased;
@@ -113,6 +113,11 @@ impl<M: Machine> Inner<M> {
             cluster,
             held_back_by: self.held_back_by(cluster),
         })
+    }
+
+    /// Returns whether this node leaves the machine version as it is. A new store has none to keep.
+    fn keeps_version(&self) -> bool {
+        self.formation.rules.keeps_machine_version && !self.expects_first_upgrade()
     }
 
     /// Returns whether the cluster is new, and has yet to leave the first machine version.
@@ -161,7 +166,7 @@ impl<M: Machine> Inner<M> {
         if self.ask_others().await.is_none() || !scene.leads || !self.is_confirmed().await {
             return;
         }
-        if self.formation.rules.keeps_machine_version {
+        if self.keeps_version() {
             return;
         }
         // I24: no node may join between the answers and the raise.

@@ -8,6 +8,7 @@
 //!
 //! Not here: whether the server is the owner, a guest or a stand-in (`concord-handle`), and its requests (`concord-http`).
 
+mod check;
 mod control;
 mod detach;
 mod directory;
@@ -21,6 +22,7 @@ use std::time::Duration;
 
 use concord_cli::{CliError, ServeArgs};
 use concord_core::memory::node_memory_bytes;
+use concord_core::version::MachineVersion;
 use concord_http::DirectorySocket;
 use concord_kv::interface::directory::server::{self, SOCKET};
 use concord_kv::interface::directory::stands_in;
@@ -65,7 +67,7 @@ impl End {
             Self::Asked(Request::Stop) => "`concord serve --stop` has asked for it",
             Self::Asked(Request::Restart) => "`concord serve --restart` has asked for it",
             Self::Asked(Request::Replace) => {
-                "a newer server, one with more memory, or a service replaces this one"
+                "a restart, a server with more memory, or a service replaces this one"
             }
             Self::Handover => "a program takes the directory over, whose guest this server becomes",
         }
@@ -88,17 +90,20 @@ pub(super) fn run(args: &ServeArgs) -> Result<(), CliError> {
     if args.stop {
         return control::stop(&path);
     }
-    if args.restart {
-        control::restart(&path)?;
+    if !args.detached && !args.foreground && !args.service {
+        if args.restart {
+            control::restart(&path)?;
+        }
+        return detach::start(&path, args);
     }
+    // This process is the server. With `--restart`, it is the one that a restart has started.
     if args.detached {
         daemon::leave_starter();
-    } else if !args.foreground && !args.service {
-        return detach::start(&path, args.idle);
     }
     // The program may be replaced from here on, and a relative path means nothing after the next step.
     let mut record = Record::new(args)?;
-    let Some(directory) = Directory::lock(&path, args.service, || control::replace(&path, &record))? else {
+    let replace = || control::replace(&path, &record, args.restart);
+    let Some(directory) = Directory::lock(&path, args.service, replace)? else {
         return Ok(());
     };
     let directory = Arc::new(directory);
@@ -107,7 +112,8 @@ pub(super) fn run(args: &ServeArgs) -> Result<(), CliError> {
     let program = record.into_program();
     drop(directory);
     match end? {
-        End::Asked(Request::Restart) | End::Handover => Err(detach::start_again(&program, &path, args)),
+        End::Asked(Request::Restart) => Err(detach::start_again(&program, &path, args, true)),
+        End::Handover => Err(detach::start_again(&program, &path, args, false)),
         End::Idle | End::Signal | End::Asked(Request::Stop | Request::Replace) => Ok(()),
     }
 }
@@ -119,7 +125,8 @@ fn run_server(
     directory: &Arc<Directory>,
     record: &mut Record,
 ) -> Result<End, CliError> {
-    let settings = Settings::load(path)?;
+    let mut settings = Settings::load(path)?;
+    settings.config.keeps_machine_version = !record::upgrades(args);
     let stated_memory = settings.config.memory_bytes;
     // This may start the program again with the same arguments, in the new working directory.
     if args.directory.is_absolute() {
@@ -148,8 +155,12 @@ fn run_server(
         if let Err(error) = concord.wait_until_ready(READY_TIMEOUT).await {
             tracing::warn!(%error, "the store is not ready");
         }
+        if record::upgrades(args) {
+            drop(timeout(READY_TIMEOUT, upgraded(&concord)).await);
+        }
         let server = Server {
             args,
+            path,
             concord: &concord,
             directory,
             settings: &settings,
@@ -166,9 +177,19 @@ fn run_server(
     })
 }
 
+/// Completes when the store has the newest machine version, so that `--restart` returns only then. A guest leaves the version
+/// to its application.
+async fn upgraded(concord: &Concord) {
+    let Ok(node) = concord.node() else { return };
+    while node.service().node().status().machine.version < MachineVersion::NEWEST {
+        sleep(LOOK_INTERVAL / 10).await;
+    }
+}
+
 /// A server whose store is open.
 struct Server<'a> {
     args: &'a ServeArgs,
+    path: &'a Path,
     concord: &'a Concord,
     directory: &'a Directory,
     settings: &'a Settings,
@@ -226,7 +247,7 @@ impl Server<'_> {
             sleep(LOOK_INTERVAL).await;
             self.directory.exit_if_deleted();
             record.refresh(self.concord, &self.settings.config);
-            let request = control::take_request(record.start());
+            let request = self.take_request(record);
             if socket.take_activity() || self.args.service {
                 used_at = Instant::now();
             }
@@ -245,6 +266,21 @@ impl Server<'_> {
                 false => return end,
             }
         }
+    }
+
+    /// Returns the request to this server. It refuses a restart that would leave the clients without a server.
+    fn take_request(&self, record: &Record) -> Option<Request> {
+        let request = control::take_request(record.start())?;
+        if request != Request::Restart {
+            return Some(request);
+        }
+        // This blocks only the main thread, which answers no client.
+        let has_node = self.concord.running_node().is_some();
+        if let Err(cause) = check::restart(self.path, self.settings, record, has_node) {
+            control::refuse(record.start(), &cause);
+            return None;
+        }
+        Some(request)
     }
 
     /// Stops the store.

@@ -37,8 +37,7 @@ const HEAD: &str = "\
 Settings come from flags, the environment, a TOML file (`--config FILE` or `CONCORD_CONFIG`) and defaults. The
 first of these sources that has a setting applies. A dot in a name stands for a table of the file: `http.listen`
 is `listen` under `[http]`. Concord rejects unknown, contradictory and unused settings, and reports their lines.
-Unused settings get only a warning in two cases: a root token if `auth.mode` is `off`, and `backup.keep_count` or
-`backup.keep_days` without `backup.interval`. `concord config check` reports all errors and warnings, and
+A root token gets only a warning if `auth.mode` is `off`. `concord config check` reports all errors and warnings, and
 `concord config show` prints the settings that would apply.
 
 Write durations as `500ms`, `30s`, `5m` or `1h`, and sizes in bytes or as `16MiB`. In the environment, separate the

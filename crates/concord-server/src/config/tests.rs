@@ -465,18 +465,10 @@ fn a_short_archive_retention_without_a_unit_is_a_warning() {
 }
 
 #[test]
-fn a_retention_without_a_schedule_is_a_warning() {
-    for (toml, count) in [
-        ("backup.keep_count = 3\n", 1),
-        ("backup.keep_days = 3\n", 1),
-        ("backup.keep_count = 3\nbackup.keep_days = 3\n", 1),
-        ("backup.keep_count = 3\nbackup.interval = \"1h\"\n", 0),
-    ] {
-        let loaded = load_with(toml, &[], Overrides::new()).unwrap();
-        let warnings = loaded.config.warnings();
-        assert_eq!(warnings.len(), count, "{toml}: {warnings:?}");
-        assert!(warnings.iter().all(|warning| warning.contains("backup.interval")));
-    }
+fn a_retention_needs_no_schedule() {
+    let toml = "backup.keep_count = 3\nbackup.keep_days = 3\n";
+    let loaded = load_with(toml, &[], Overrides::new()).unwrap();
+    assert_eq!(loaded.config.warnings(), [""; 0]);
 }
 
 #[test]

@@ -17,7 +17,7 @@ mod unix {
     use std::path::Path;
     use std::process::Command;
 
-    use rustix::fs::{Mode, OFlags};
+    use rustix::fs::{Access, Mode, OFlags};
     use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, setrlimit};
     use tokio::signal::unix::{SignalKind, signal};
 
@@ -113,10 +113,12 @@ mod unix {
         })
     }
 
-    /// Returns whether a client has started this server. Only Linux can tell.
-    pub(crate) fn is_detached(process: u32) -> bool {
-        let line = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
-        line.split(|byte| *byte == 0).any(|word| word == b"--detached")
+    /// Checks that a path is a folder in which this process may create files.
+    pub(crate) fn check_folder(path: &Path) -> Result<()> {
+        if !path.is_dir() {
+            return Err(ErrorKind::NotADirectory.into());
+        }
+        Ok(rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK)?)
     }
 
     pub(crate) fn terminate(process: u32) -> Result<()> {
@@ -174,8 +176,8 @@ mod other {
         Err(Unsupported.into())
     }
 
-    pub(crate) const fn is_detached(_: u32) -> bool {
-        false
+    pub(crate) fn check_folder(_: &Path) -> Result<()> {
+        Err(Unsupported.into())
     }
 
     pub(crate) fn terminate(_: u32) -> Result<()> {

@@ -1,8 +1,10 @@
 //! `--dir` and `concord console`, against a program that serves no HTTP.
 
+mod clients;
 mod control;
 mod copies;
 mod manual;
+mod mistakes;
 mod openers;
 mod rules;
 mod serve;

@@ -122,7 +122,6 @@ async fn a_node_that_replaces_damaged_data_logs_each_warning_once() {
     let silent_member = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut cluster = Cluster::of(1);
     let node = cluster.node(1);
-    node.settings("[backup]\nkeep_count = 3\n");
     fs::create_dir_all(node.data_dir()).unwrap();
     fs::write(node.data_dir().join("identity"), "damaged").unwrap();
     let mut command = node.command();
@@ -134,9 +133,7 @@ async fn a_node_that_replaces_damaged_data_logs_each_warning_once() {
     })
     .await;
     assert!(log.contains("gets all data from its cluster again"), "{log}");
-    for warning in ["no cluster secret", "no effect without backup.interval"] {
-        assert_eq!(log.matches(warning).count(), 1, "{log}");
-    }
+    assert_eq!(log.matches("no cluster secret").count(), 1, "{log}");
 }
 
 /// The client may not be the person who can repair the disk.

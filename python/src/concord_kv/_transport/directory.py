@@ -40,7 +40,7 @@ class Directory:
         # By process id, because a fork can copy a lock while it is held.
         self._starting: dict[int, threading.Lock] = {}
         self._presence = Presence(self.name)
-        # The start of the last server that the installed program has been compared with.
+        # The start of the last server whose memory has been compared with that of this client.
         self._compared: object = ""
 
     def close(self) -> None:
@@ -52,7 +52,7 @@ class Directory:
         starting = self._starting.setdefault(os.getpid(), threading.Lock())
         while True:
             with contextlib.suppress(*_NOT_SERVED):
-                await self._replace_server(driver, timeouts)
+                await self._replace_small_server(driver, timeouts)
                 return await self._connect(driver, timeouts)
             if starting.acquire(blocking=False):
                 try:
@@ -74,18 +74,14 @@ class Directory:
                 raise failure from None
             raise
 
-    async def _replace_server(self, driver: Driver, timeouts: Timeouts) -> None:
-        """Lets `concord serve` decide, once for each server that may be older or may lack memory."""
+    async def _replace_small_server(self, driver: Driver, timeouts: Timeouts) -> None:
+        """Lets `concord serve` decide, once for each server that a client has started and that lacks memory."""
         server = running_server(self.name)
-        start = (server or {}).get("start")
-        if start == self._compared:
+        if server is None or server.get("start") == self._compared:
             return
-        if server is None:
-            # Only a server of release 0.7.0 accepts this. Without any, the start reports its errors.
-            (await self._connect(driver, timeouts)).close()
-        self._compared = start
-        with contextlib.suppress(OpenError):
-            if server is None or (server.get("is_detached") and program.may_replace(server)):
+        self._compared = server.get("start")
+        if server.get("is_detached") and server.get("lacks_memory"):
+            with contextlib.suppress(OpenError):
                 await program.serve(self.name, driver, timeouts)
 
     async def _connect(self, driver: Driver, timeouts: Timeouts) -> Connection:

@@ -9,7 +9,6 @@ import shutil
 import signal
 import sys
 from collections.abc import Iterator
-from typing import Any
 
 from .._drivers import Driver, TimedOut
 from .._errors import OpenError
@@ -49,14 +48,6 @@ def _interpreter_folder() -> str:
     folder, name = os.path.split(sys.executable or "")
     # A server that embeds Python, such as uWSGI, names its own program there.
     return folder if name.startswith(("python", "pypy")) else os.path.join(sys.prefix, "bin")
-
-
-def may_replace(server: dict[str, Any]) -> bool:
-    """Returns whether a running server lacks memory, or is another program than the installed one."""
-    with contextlib.suppress(OSError):
-        found = os.stat(find())
-        return bool(server.get("lacks_memory")) or server.get("program_stamp") != [found.st_size, int(found.st_mtime)]
-    return False
 
 
 async def serve(directory: str, driver: Driver, timeouts: Timeouts) -> OpenError | None:

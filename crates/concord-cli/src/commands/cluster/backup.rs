@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 use crate::args::{BackupCommand, CleanupArgs, CreateBackupArgs, LocalArgs, Output, RestoreArgs};
 use crate::error::CliError;
 use crate::input::name_of;
+use crate::os::NewOwner;
 use crate::output::progress::Progress;
 use crate::output::{Out, moment, plain};
 use crate::session::Session;
@@ -315,6 +316,37 @@ fn verify(
     out.flush()
 }
 
+/// Writes the files of a new data directory. Root leaves them to the owner of that directory or of its parent.
+fn create_directory(
+    args: &RestoreArgs,
+    file: &BackupFile,
+    target: offline::RestoreTarget<'_>,
+) -> Result<offline::Restored, CliError> {
+    let data_dir = target.root;
+    let unreadable = |error| CliError::io(format!("cannot find the owner of {}", data_dir.display()), error);
+    let owner = NewOwner::of(data_dir).map_err(unreadable)?;
+    let mut progress = Progress::new("checking", Some(file.file_bytes()));
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk);
+    let restored = offline::restore_to::<Store>(file, target, OsClock.now(), &disk, &OsEntropy, |done| {
+        progress.show(done)
+    });
+    progress.end();
+    let restored = restored.map_err(refused)?;
+    concord_kv::interface::directory::note_restore(data_dir);
+    if let Some(owner) = owner {
+        let user = owner.user();
+        let what = format!(
+            "cannot give {} to its owner: run `chown -R {user}` on it",
+            data_dir.display()
+        );
+        owner.hand_over().map_err(|error| CliError::io(what, error))?;
+        Out::new(args.client.output).hint(&format!(
+            "the files belong to the owner of the directory (uid {user})"
+        ))?;
+    }
+    Ok(restored)
+}
+
 fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     let node_id = match args.node_id {
         Some(id) => Some(NodeId::new(id)),
@@ -323,18 +355,11 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     let (file, warnings) = archive::backup_for(args)?;
     let mut out = Out::new(args.client.output);
     warnings.iter().try_for_each(|warning| out.hint(warning))?;
-    let mut progress = Progress::new("checking", Some(file.file_bytes()));
-    let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let mut target = offline::RestoreTarget::new(data_dir);
     target.node_id = node_id;
     target.skipped_revisions = args.skip_revisions.unwrap_or(0);
     target.keeps_revision = args.skip_revisions == Some(0);
-    let restored = offline::restore_to::<Store>(&file, target, OsClock.now(), &disk, &OsEntropy, |done| {
-        progress.show(done)
-    });
-    progress.end();
-    let restored = restored.map_err(refused)?;
-    concord_kv::interface::directory::note_restore(data_dir);
+    let restored = create_directory(args, &file, target)?;
     let cluster_id = format!("{:032x}", restored.identity.cluster_id.unwrap_or_default());
     let node_id = restored.identity.node_id;
     if args.client.output == Output::Json {

@@ -51,8 +51,9 @@ pub(crate) async fn health(session: &mut Session) -> Result<(), CliError> {
     let answers = join_all(nodes.iter().map(ask)).await;
     let mut health = combined(session.client.endpoints().iter().zip(answers).collect())?;
     if let Some(directory) = &session.directory {
-        add_program(&mut health, directory);
         add_settings_error(&mut health, directory);
+        add_program(&mut health, directory);
+        add_server(&mut health, directory);
     }
     let printed = print(&mut session.out, &health);
     let failing = health.findings.iter().filter(|found| found.level == health.state);
@@ -83,12 +84,45 @@ fn add_program(health: &mut Health, directory: &Directory) {
             .retain(|found| !OF_PROGRAM.contains(&found.check.as_str()));
         message += &format!(", and has not checked: {}", OF_PROGRAM.join(", "));
     }
+    // The finding about the server says why nothing runs.
+    if matches!(directory.server, Some(Err(_))) && !directory.is_down() {
+        return;
+    }
     let (level, advice) = match (directory.is_down(), directory.program) {
         (true, _) => ("unavailable", Some("start the program")),
         (false, ProgramState::OnDemand) => ("ok", None),
         (false, _) => ("warning", Some("start the program")),
     };
     add(health, ("program", level), message, advice);
+}
+
+/// Adds whether a client can connect to `concord serve`. This command has tried that, as every client does.
+fn add_server(health: &mut Health, directory: &Directory) {
+    let cause = match &directory.server {
+        None => return,
+        Some(Ok(())) => {
+            return add(
+                health,
+                ("program", "ok"),
+                "the server accepts clients".to_owned(),
+                None,
+            );
+        }
+        Some(Err(cause)) => cause,
+    };
+    // Wrong settings have their own level, on which scripts rely.
+    let is_of_settings = |found: &Finding| found.check == "settings" && found.level == "degraded";
+    let level = match health.findings.iter().any(is_of_settings) {
+        true => "degraded",
+        false => "unavailable",
+    };
+    let message = format!("no client can connect: {cause}");
+    add(
+        health,
+        ("program", level),
+        message,
+        Some("correct that, and ask again"),
+    );
 }
 
 /// Adds that the next start of the server will fail.

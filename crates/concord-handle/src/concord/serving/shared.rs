@@ -10,6 +10,7 @@
 //! here: whether a process may own or read (`concord_node::directory`), and retries and the ids that make a write apply
 //! once, which are those of every remote handle.
 
+mod client;
 mod command;
 mod connection;
 mod directory;
@@ -26,7 +27,7 @@ use std::sync::{Arc, OnceLock};
 
 use concord_node::authorizer::Caller;
 use concord_node::config::Config;
-use concord_node::directory::Opener;
+use concord_node::directory::{Opener, Role};
 use concord_node::{LocalNode, OpenError};
 use concord_raft::StopReason;
 use concord_remote::Calls;
@@ -34,6 +35,8 @@ use futures::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::{SetOnce, watch};
 
+use self::client::Client;
+pub use self::client::StartServer;
 pub use self::command::{Opened, check_server, forget_cluster, note_restore, stands_in, survey};
 use self::directory::Directory;
 use self::discovery::{Discovery, Found};
@@ -115,7 +118,17 @@ impl Concord {
     /// Does the same for any command. One that only reads changes no file.
     #[doc(hidden)]
     pub async fn open_as(config: Config, opener: Opener) -> Result<Opened, OpenError> {
-        open_as(config.shared(), opener).await
+        open_as(config.shared(), opener, None).await
+    }
+
+    /// Does the same, but never runs the node of a directory that `concord serve` serves. It starts that server instead.
+    #[doc(hidden)]
+    pub async fn open_as_client(
+        config: Config,
+        opener: Opener,
+        start: StartServer,
+    ) -> Result<Opened, OpenError> {
+        open_as(config.shared(), opener, Some(Client::new(start))).await
     }
 
     /// Returns whether this handle is a guest: another process runs the node of its shared directory. See
@@ -166,16 +179,21 @@ impl Concord {
 
 /// Opens a shared directory as its owner or as a guest.
 pub(in crate::concord) fn open(config: Config) -> BoxFuture<'static, Result<Concord, OpenError>> {
-    let opener = match config.stands_in || stands_in(&config) {
+    let is_stand_in = Role::of(&config, Opener::Program) == Role::StandIn;
+    let opener = match is_stand_in || stands_in(&config) {
         true => Opener::Command,
         false => Opener::Program,
     };
-    open_as(config, opener).map(|opened| Ok(opened?.db)).boxed()
+    open_as(config, opener, None).map(|opened| Ok(opened?.db)).boxed()
 }
 
 /// Boxed, so that it is compiled only in this crate.
 #[inline(never)]
-fn open_as(config: Config, opener: Opener) -> BoxFuture<'static, Result<Opened, OpenError>> {
+fn open_as(
+    config: Config,
+    opener: Opener,
+    client: Option<Client>,
+) -> BoxFuture<'static, Result<Opened, OpenError>> {
     let has_own_thread = config.own_thread;
     let start = async move {
         if !os::HAS_SOCKETS {
@@ -183,15 +201,18 @@ fn open_as(config: Config, opener: Opener) -> BoxFuture<'static, Result<Opened, 
             return Err(OpenError::Unsupported { what });
         }
         tokio::runtime::Handle::try_current().map_err(|_| OpenError::NoRuntime)?;
+        let is_stand_in = Role::of(&config, opener) == Role::StandIn;
         let directory = match Directory::find(&config) {
-            found if opener.is_command() && (found.is_ok() || !config.stands_in) => found?,
+            found if opener.is_command() && (found.is_ok() || !is_stand_in) => found?,
             Ok(_) | Err(_) => {
                 config.validate()?;
                 Directory::create(&config.data_dir)?
             }
         };
-        let discovery = Discovery::new(directory.clone(), config, opener);
+        let discovery = Discovery::new(directory.clone(), config, opener, client);
+        discovery.start_server().await?;
         let found = discovery.first().await?;
+        let server = discovery.client.as_ref().and_then(Client::reached);
         let (program, mut notes) = (directory.program_state(&found), Vec::new());
         match &found {
             Found::Reader(_, _, survey) => notes = survey.reader_notes(),
@@ -209,6 +230,7 @@ fn open_as(config: Config, opener: Opener) -> BoxFuture<'static, Result<Opened, 
             db,
             program,
             is_reader,
+            server,
             notes,
         })
     };

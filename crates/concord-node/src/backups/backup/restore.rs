@@ -387,7 +387,8 @@ async fn wait_for_machine(
         if needed > MachineVersion::NEWEST || Instant::now() >= deadline {
             let message = format!(
                 "the backup needs machine version {needed}, and this cluster is at {}: upgrade every member \
-                 to Concord {release} or later",
+                 to Concord {release} or later. For a directory that `concord serve` serves, then run \
+                 `concord serve --restart` on it",
                 ours()
             );
             return Err(Error::new(ErrorKind::Unsupported, message));

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use concord_core::ids::Timestamp;
 use concord_raft::StopReason;
-use concord_raft::backup::NewestBackup;
+use concord_raft::backup::{BackupName, NewestBackup};
 use concord_raft::os::OsClock;
 use concord_raft::ports::Clock as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::{BackupInfo, Backups, KeepBackups};
+use super::{BackupInfo, Backups};
 use crate::configuration::config::BackupConfig;
 use crate::error::Error;
 use crate::lifecycle::local::{LocalNode, WeakNode};
@@ -30,22 +30,18 @@ const RETRY_MAX: Duration = Duration::from_secs(600);
 /// How long a node that is about to stop waits for the list of its backups.
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Creates scheduled backups and deletes those that are not retained, until the node stops.
+/// Creates scheduled backups until the node stops.
 pub(crate) fn schedule(concord: &LocalNode, config: &BackupConfig) {
     let only_reads = concord.service().node().only_reads();
     let Some(every) = config.interval.filter(|_| !only_reads) else {
         return;
-    };
-    let keep = KeepBackups {
-        count: config.keep_count,
-        days: config.keep_days,
     };
     let (ask, asked) = mpsc::channel(1);
     concord.service().backups().schedule.get_or_init(|| ask);
     // A weak reference: the schedule does not keep the node running.
     let node = concord.downgrade();
     let stopped = concord.service().node().stopped();
-    tokio::spawn(run(Schedule::new(every, keep), asked, node, stopped));
+    tokio::spawn(run(Schedule::new(every), asked, node, stopped));
 }
 
 async fn run(
@@ -91,12 +87,15 @@ impl LocalNode {
         }
     }
 
-    /// Returns the header of the newest backup of this cluster that is not known to be damaged.
+    /// Returns the header of the newest backup of this cluster that is not known to be damaged. As for the schedule,
+    /// a file that a person has named does not count.
     pub(crate) async fn newest_listed_backup(&self) -> Result<Option<BackupInfo>, Error> {
         let repository = self.service().backups().repository.clone();
         let cluster_id = self.service().node().cluster_id();
         let listed = blocking(move || repository.list()).await??.into_iter();
-        let backups = listed.filter_map(|it| Some(BackupInfo::new(it.name.as_str(), &it.file.ok()?)));
+        let readable = listed.filter_map(|it| Some((it.name, it.file.ok()?)));
+        let generated = readable.filter(|(name, file)| *name == BackupName::of(file.header()));
+        let backups = generated.map(|(name, file)| BackupInfo::new(name.as_str(), &file));
         let own = backups.filter(|backup| Some(backup.cluster_id) == cluster_id);
         Ok(own.max_by_key(|backup| backup.created_at))
     }
@@ -121,7 +120,6 @@ impl LocalNode {
 
 struct Schedule {
     every: Duration,
-    keep: KeepBackups,
     /// When to check the backups next.
     due: Instant,
     /// The number of consecutive failures.
@@ -135,10 +133,9 @@ struct Schedule {
 }
 
 impl Schedule {
-    fn new(every: Duration, keep: KeepBackups) -> Self {
+    fn new(every: Duration) -> Self {
         Self {
             every,
-            keep,
             due: Instant::now(),
             failures: 0,
             newest: None,
@@ -214,7 +211,6 @@ impl Schedule {
         tracing::info!(name = made.name, revision = %made.revision, "created a scheduled backup");
         self.newest = Some(made.created_at);
         self.replaced_at = std::mem::take(&mut self.is_replacing).then_some(began);
-        self.clean_up(concord).await;
         Ok(self.left(made.created_at, OsClock.now()))
     }
 
@@ -223,23 +219,6 @@ impl Schedule {
     fn left(&self, made_at: Timestamp, now: Timestamp) -> Duration {
         self.every
             .saturating_sub(Duration::from_millis(now.since(made_at).get()))
-    }
-
-    async fn clean_up(&self, concord: &LocalNode) {
-        if self.keep == KeepBackups::default() {
-            return;
-        }
-        match Backups::of(Some(concord)).clean_up(self.keep, false).await {
-            Ok(cleaned) => {
-                if !cleaned.removed.is_empty() {
-                    tracing::info!(removed = cleaned.removed.len(), "removed old backups");
-                }
-                if !cleaned.damaged.is_empty() {
-                    tracing::warn!(names = ?cleaned.damaged, "keeping damaged backups, which do not count");
-                }
-            }
-            Err(error) => tracing::error!(%error, "old backups could not be removed"),
-        }
     }
 
     /// Returns the pause before the next attempt. The first one is short, because a server may only be restarting.
@@ -256,7 +235,7 @@ mod tests {
 
     #[test]
     fn the_duration_of_a_backup_does_not_delay_the_next_one() {
-        let schedule = Schedule::new(Duration::from_secs(8), KeepBackups::default());
+        let schedule = Schedule::new(Duration::from_secs(8));
         let left = |now| {
             schedule
                 .left(Timestamp::new(10_000), Timestamp::new(now))
@@ -268,7 +247,7 @@ mod tests {
     #[test]
     fn a_failed_backup_is_tried_again_soon_and_then_less_and_less_often() {
         let pauses = |every: u64| {
-            let mut schedule = Schedule::new(Duration::from_secs(every), KeepBackups::default());
+            let mut schedule = Schedule::new(Duration::from_secs(every));
             [(); 9].map(|()| schedule.pause().as_secs())
         };
         assert_eq!(pauses(86_400), [5, 10, 20, 40, 80, 160, 320, 600, 600]);

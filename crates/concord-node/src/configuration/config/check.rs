@@ -6,7 +6,7 @@ use concord_core::ids::NodeId;
 use concord_core::value::PACKING_LEVELS;
 
 use super::tls;
-use super::{AuditConfig, AuditKeyMode, AuthMode, BackupConfig, Config, PeerConfig, Profile, Secret, Start};
+use super::{AuditConfig, AuditKeyMode, AuthMode, Config, PeerConfig, Profile, Secret, Start};
 use crate::configuration::settings::ConfigError;
 use crate::limits;
 
@@ -344,15 +344,6 @@ fn unused_root_token(config: &Config) -> Option<String> {
     })
 }
 
-/// Warns of a retention that is never applied, because the operator may think that the node removes old backups.
-///
-/// This is not an error, because 0.1.0 accepts these settings.
-fn unused_retention(backup: &BackupConfig) -> Option<String> {
-    let is_bounded = backup.keep_count.is_some() || backup.keep_days.is_some();
-    (is_bounded && backup.interval.is_none())
-        .then(|| "backup.keep_count and backup.keep_days have no effect without backup.interval".to_owned())
-}
-
 /// Warns of peers that nothing proves.
 fn missing_secret(peers: &PeerConfig) -> Option<String> {
     match (&peers.secret, peers.secret_required, &peers.tls) {
@@ -382,7 +373,6 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
             .and_then(missing_seed),
     );
     warnings.extend(unused_root_token(config));
-    warnings.extend(unused_retention(&config.backup));
     for interface in &config.interfaces {
         warnings.extend(interface.warnings(config));
     }

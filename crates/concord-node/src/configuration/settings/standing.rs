@@ -3,23 +3,20 @@
 use concord_core::ids::Millis;
 
 use super::opener::Opener;
+use super::role::Role;
 
 /// How a node differs from that of the program.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Standing {
+    /// `None` until a survey has added what the directory declares.
+    pub(crate) role: Option<Role>,
     pub(crate) opener: Opener,
     /// Whether the node changes no file.
     pub(crate) only_reads: bool,
-    /// Whether the settings already have what the directory declares.
-    pub(crate) is_surveyed: bool,
-    /// Whether the process has come with a declaration of its own.
-    pub(crate) has_own_declaration: bool,
     /// The id of the content of `concord.toml` that the settings take into account.
     pub(crate) settings_id: Option<String>,
     /// Whether the memory of this process leaves the limit of the store as it is.
     pub(crate) keeps_capacity: bool,
-    /// Whether this process was a guest of the last owner, and so may hold leases.
-    pub(crate) is_takeover: bool,
     /// Whether the time before this start counts against leases.
     pub(crate) counts_downtime: bool,
     /// How far the replicated clock was ahead of the wall clock before that time.

@@ -3,8 +3,8 @@
 use concord_core::memory::MemoryPlan;
 use concord_core::version::MachineVersion;
 
-use super::Opener;
 use super::manifest::{NAME, Usage};
+use super::{Opener, Role};
 use crate::lifecycle::open_error::OpenErrorKind;
 
 const MIB: u64 = 1 << 20;
@@ -34,6 +34,7 @@ pub struct Refusal {
 /// What a process has found.
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
+    pub(super) role: Role,
     pub(super) opener: Opener,
     pub(super) last_owner: LastOwner,
     /// The node id in the settings of the process.
@@ -50,8 +51,6 @@ pub(super) struct Facts {
     pub(super) unwritable: Option<String>,
     /// The user who could not use the files that this process creates.
     pub(super) other_user: Option<u32>,
-    /// Whether the process is `concord serve`, which inherits its user and memory limit from its parent.
-    pub(super) is_on_demand: bool,
     /// Why the declaration of this process cannot apply to this directory.
     pub(super) conflict: Option<String>,
     pub(super) store: Usage,
@@ -149,19 +148,23 @@ fn why_not_member(facts: &Facts) -> Option<Refusal> {
 /// A server stops accepting data at its capacity. It must still start after the write that has crossed that.
 fn data_bytes_max(facts: &Facts, memory_bytes: u64) -> u64 {
     let plan = MemoryPlan::of(memory_bytes);
-    match facts.is_on_demand {
-        true => plan.stores_bytes,
-        false => plan.capacity_bytes,
+    match facts.role {
+        Role::Server => plan.stores_bytes,
+        Role::Application | Role::StandIn | Role::Command => plan.capacity_bytes,
     }
 }
 
-/// Returns the memory of a stand-in or a server that may have less than the program.
+/// Returns the memory of a process that may have less than the program.
 fn scarce_memory(facts: &Facts) -> Option<u64> {
-    let is_less = |own: &u64| facts.program_memory_bytes.is_none_or(|program| *own < program);
-    facts
-        .memory_bytes
-        .filter(is_less)
-        .filter(|_| facts.opener != Opener::Program || facts.is_on_demand)
+    let own = facts.memory_bytes?;
+    // An application that starts is the program, so its memory is the measure. A server inherits that of its starter.
+    if facts.role == Role::Application && facts.opener == Opener::Program {
+        return None;
+    }
+    if facts.program_memory_bytes.is_some_and(|program| own >= program) {
+        return None;
+    }
+    Some(own)
 }
 
 fn too_large(store_bytes: u64, memory_bytes: u64) -> Refusal {
@@ -189,6 +192,7 @@ mod tests {
 
     fn plain(opener: Opener) -> Facts {
         Facts {
+            role: Role::of(&crate::configuration::config::Config::at("data"), opener),
             opener,
             last_owner: LastOwner::default(),
             node_id: None,
@@ -198,7 +202,6 @@ mod tests {
             unreadable: None,
             unwritable: None,
             other_user: None,
-            is_on_demand: false,
             conflict: None,
             store: Usage {
                 data_bytes: 50 * MIB,
@@ -234,11 +237,11 @@ mod tests {
             (|it| it.other_user = Some(7), "rrr"),
             (|it| it.conflict = Some("a copy".to_owned()), "rrr"),
             (
-                |it| (it.is_on_demand, it.memory_bytes) = (true, Some(192 * MIB)),
+                |it| (it.role, it.memory_bytes) = (Role::Server, Some(192 * MIB)),
                 "ooo",
             ),
             (
-                |it| (it.is_on_demand, it.memory_bytes) = (true, Some(128 * MIB)),
+                |it| (it.role, it.memory_bytes) = (Role::Server, Some(128 * MIB)),
                 "rrr",
             ),
             (|it| it.unwritable = Some("read-only".to_owned()), "rrr"),

@@ -3,12 +3,15 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::SettingsFile;
+use concord_core::version::MachineVersion;
+
+use super::backup_folder::BackupFolder;
 use super::copy::copy_of;
 use super::declared::{Declarations, GuestDeclaration, has_file, settings_id};
 use super::manifest::{Found, absolute, root_of};
 use super::needs::Needs;
 use super::server::ServerRecord;
+use super::{Role, SettingsFile};
 use crate::configuration::config::Config;
 use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::local::directory_facts::Problem;
@@ -22,44 +25,50 @@ pub(super) struct Applied {
     /// `None`: the node only reads, and so applies nothing.
     settings: Option<Needs>,
     settings_id: Option<String>,
-    /// What kind of process runs the node.
+    backup_folder: Option<Arc<BackupFolder>>,
+    role: Role,
+    /// What kind of process runs the node, in words.
     owner: &'static str,
     /// Whether the process is `concord start` with `concord.toml` as its own file, which it reads again on SIGHUP.
     reloads: bool,
-    is_server: bool,
 }
 
 impl Applied {
-    pub(super) fn new(config: &Config, settings: Option<Needs>) -> Self {
-        let owner = match (config.is_on_demand, config.standing.opener.is_command()) {
-            (true, _) => "`concord serve`",
-            (false, true) => "a command or a stand-in",
-            (false, false) if config.standing.has_own_declaration => "a program with other settings",
-            (false, false) => "a program with default settings",
+    pub(super) fn new(
+        config: &Config,
+        settings: Option<Needs>,
+        backup_folder: Option<Arc<BackupFolder>>,
+    ) -> Self {
+        let role = config.role();
+        let owner = match role {
+            Role::Server => "`concord serve`",
+            Role::StandIn | Role::Command => "a command or a stand-in",
+            Role::Application if config.is_declared => "a program with other settings",
+            Role::Application => "a program with default settings",
         };
         Self {
             data_dir: absolute(&config.data_dir),
             settings,
             settings_id: config.standing.settings_id.clone(),
+            backup_folder,
+            role,
             owner,
-            reloads: config.is_of_file() && !config.is_on_demand,
-            is_server: config.is_on_demand,
+            reloads: config.is_of_file() && role != Role::Server,
         }
     }
 
     /// Lets the health check of `node` ask for the problems.
     pub(super) fn show_to(self, node: &LocalNode) {
         let problems = &node.running().problems;
-        problems.get_or_init(|| Arc::new(move || self.problems()));
+        problems.get_or_init(|| Arc::new(move |version| self.problems(Some(version))));
     }
 
-    /// Returns what does not apply. `None` if only the owner has a say in the directory. Blocks.
-    pub(super) fn problems(&self) -> Option<Vec<Problem>> {
+    /// Returns what does not apply. `None` if only the owner has a say in the directory. `version` is that of the store,
+    /// once it has settled. Blocks.
+    pub(super) fn problems(&self, version: Option<MachineVersion>) -> Option<Vec<Problem>> {
         let declared = Declarations::of(&self.data_dir, &Found::read(&root_of(&self.data_dir)), None);
-        let (guests, server) = (
-            GuestDeclaration::all(&self.data_dir),
-            ServerRecord::running(&self.data_dir),
-        );
+        let guests = GuestDeclaration::all(&self.data_dir);
+        let server = ServerRecord::running(&self.data_dir);
         let of_guests = guests.iter().map(|guest| {
             (
                 format!("the guest with process {}", guest.process),
@@ -71,7 +80,12 @@ impl Applied {
             .chain(of_guests)
             .filter_map(|(source, needs)| self.lack(&source, needs))
             .collect();
+        problems.extend(self.backup_folder.as_deref().and_then(BackupFolder::problem));
         problems.extend(self.unloaded_file());
+        // In the directory of an application, that application raises the version.
+        if self.role == Role::Server && declared.other_program().is_none() {
+            problems.extend(version.and_then(old_version));
+        }
         problems.extend(server.as_ref().and_then(unloaded_program));
         let has_subject = has_file(&self.data_dir) || server.is_some() || !guests.is_empty();
         (has_subject || !problems.is_empty()).then_some(problems)
@@ -101,6 +115,16 @@ impl Applied {
     fn unloaded_file(&self) -> Option<Problem> {
         let present = settings_id(&self.data_dir);
         let is_unreadable = present.is_none() && has_file(&self.data_dir);
+        if is_unreadable && self.role == Role::Server {
+            return Some(Problem {
+                lacks_safeguard: true,
+                message: format!(
+                    "the server cannot read {}, so no next one can start",
+                    SettingsFile::NAME
+                ),
+                advice: "let the user of the data directory read that file".to_owned(),
+            });
+        }
         if self.settings.is_none() || self.reloads || is_unreadable || present == self.settings_id {
             return None;
         }
@@ -113,9 +137,27 @@ impl Applied {
                 std::process::id(),
                 self.owner
             ),
-            advice: if self.is_server { RESTART } else { advice }.to_owned(),
+            advice: if self.role == Role::Server {
+                RESTART
+            } else {
+                advice
+            }
+            .to_owned(),
         })
     }
+}
+
+/// I35: a server that a client has started keeps the machine version.
+fn old_version(version: MachineVersion) -> Option<Problem> {
+    let newest = MachineVersion::NEWEST;
+    (version < newest).then(|| Problem {
+        lacks_safeguard: false,
+        message: format!(
+            "the store has machine version {version}, and lacks the features of version {newest}"
+        ),
+        advice: "upgrade all clients, make a backup, and run `concord serve --restart` on the directory"
+            .to_owned(),
+    })
 }
 
 fn unloaded_program(server: &ServerRecord) -> Option<Problem> {

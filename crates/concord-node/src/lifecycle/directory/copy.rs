@@ -7,10 +7,9 @@ use std::path::Path;
 use super::declared::{Declarations, OfFile};
 use super::locks::is_locked;
 use super::manifest::{Found, absolute, root_of};
-use super::needs::Needs;
+use super::needs::{Folder, Needs};
 use crate::configuration::config::Config;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
-use crate::os;
 
 /// Says that a location belongs to another directory, and what to do.
 pub(super) fn of_original(location: &str) -> String {
@@ -96,7 +95,7 @@ pub fn accept_move(data_dir: &Path) -> Result<Option<String>, OpenError> {
     };
     // Any other store there may be the original, also one that has moved itself or that this user cannot read.
     let has_store = Path::new(&former).join("identity").try_exists().unwrap_or(true);
-    if has_store && os::inode_of(Path::new(&former)) != os::inode_of(&data_dir) {
+    if has_store && !Folder::at(Path::new(&former)).is_identical(&Folder::at(&data_dir)) {
         let reason =
             format!("a store still exists at {former}, and may be its original: remove or rename that first");
         return Err(error(OpenErrorKind::Refused, reason));
@@ -114,8 +113,8 @@ pub fn accept_move(data_dir: &Path) -> Result<Option<String>, OpenError> {
         // Its relative paths may lead elsewhere now, so the next command reads `concord.toml` again.
         file.id.clear();
     }
-    let written = file.map_or(Ok(()), |file| file.write(&data_dir));
-    let written = written.and_then(|()| record.map_or(Ok(()), |record| record.write(&root)));
+    let written = file.map_or(Ok(()), |file| file.amend(&data_dir));
+    let written = written.and_then(|()| record.map_or(Ok(()), |record| record.amend(&root)));
     written.map_err(|cause| {
         error(
             OpenErrorKind::StorageFailed,

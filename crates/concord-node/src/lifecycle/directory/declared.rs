@@ -10,10 +10,10 @@ use concord_raft::os::OsEntropy;
 use concord_raft::ports::Entropy as _;
 use serde::{Deserialize, Serialize};
 
-use super::SettingsFile;
 use super::locks::{HeldFile, is_locked};
 use super::manifest::{Found, absolute, read_small, replace_file, root_of};
 use super::needs::Needs;
+use super::{Role, SettingsFile};
 use crate::configuration::config::{Config, Secret};
 
 const RECORD: &str = "declared.json";
@@ -39,18 +39,21 @@ impl OfFile {
     }
 
     fn of(file: &SettingsFile) -> Self {
-        let mut settings = Needs::without_node(&file.config);
-        (settings.is_on_demand, settings.is_declared) = (true, true);
         Self {
             format: FORMAT,
             id: file.id.clone(),
             memory_bytes: file.config.memory_bytes,
-            settings,
+            settings: Needs::of_file(&file.config),
         }
     }
 
     pub(super) fn write(&self, data_dir: &Path) -> std::io::Result<()> {
         replace_file(data_dir, RECORD, &serde_json::to_vec(self)?)
+    }
+
+    /// Does the same for an operator, who may be root. The file keeps its user.
+    pub(super) fn amend(&self, data_dir: &Path) -> std::io::Result<()> {
+        crate::os::keeping_owner(&data_dir.join(RECORD), || self.write(data_dir))
     }
 }
 
@@ -81,19 +84,15 @@ impl Declarations {
     pub(super) fn of(data_dir: &Path, found: &Found, read: Option<&SettingsFile>) -> Self {
         let program = found.needs().cloned();
         let stored = has_file(data_dir).then(|| OfFile::stored(data_dir)).flatten();
-        let mut file = match read {
-            // Such a file is the settings of one member, and no server can use it.
-            Some(read) if read.config.is_member() => None,
-            Some(read) if read.is_own || stored.as_ref().is_none_or(|it| it.id != read.id) => {
-                Some(OfFile::of(read))
-            }
-            Some(_) | None => stored.clone(),
-        };
+        let mut file = Self::present_file(stored.as_ref(), read);
+        let is_own = read.is_some_and(|read| read.is_own);
         if let Some(file) = &mut file {
             for earlier in stored.iter().map(|it| &it.settings).chain(&program) {
                 file.settings.keep_original(earlier, data_dir);
-                if read.is_none_or(|read| !read.is_own) {
-                    file.settings.keep_folders(earlier);
+                match is_own {
+                    // A process with these settings creates a lost folder of the audit log again, so it records its own.
+                    true => file.settings.keep_backup_folder(earlier),
+                    false => file.settings.keep_folders(earlier),
                 }
             }
             file.settings.memory_bytes = file
@@ -103,6 +102,22 @@ impl Declarations {
         Self { program, file }
     }
 
+    /// Returns what `concord.toml` declares: as this process has read it, or else as it is recorded.
+    fn present_file(stored: Option<&OfFile>, read: Option<&SettingsFile>) -> Option<OfFile> {
+        let Some(read) = read else {
+            return stored.cloned();
+        };
+        // The file of a member declares nothing, because no server can use it.
+        if read.config.is_member() {
+            return None;
+        }
+        // Another process keeps the record of an unchanged file, because it may see other folders and keys than the owner.
+        if !read.is_own && stored.is_some_and(|stored| stored.id == read.id) {
+            return stored.cloned();
+        }
+        Some(OfFile::of(read))
+    }
+
     /// Returns what a process without a declaration continues: the settings of the program, or else those of the file.
     pub(super) fn first(&self) -> Option<&Needs> {
         self.other_program().or(self.of_file()).or(self.program.as_ref())
@@ -110,7 +125,9 @@ impl Declarations {
 
     /// Returns the settings of a program that is not the server.
     pub(super) fn other_program(&self) -> Option<&Needs> {
-        self.program.as_ref().filter(|program| !program.is_on_demand)
+        self.program
+            .as_ref()
+            .filter(|program| program.role() != Role::Server)
     }
 
     /// Returns whether a program other than the server has a declaration.
@@ -125,7 +142,7 @@ impl Declarations {
     /// Returns all declarations, each with its source in words.
     pub(super) fn named(&self) -> impl Iterator<Item = (&'static str, &Needs)> {
         let program = self.program.as_ref();
-        let program = program.filter(|program| !program.is_on_demand || self.file.is_none());
+        let program = program.filter(|program| program.role() != Role::Server || self.file.is_none());
         let of_program = program.map(|needs| ("the last program (program.json)", needs));
         of_program
             .into_iter()
@@ -160,7 +177,7 @@ pub struct GuestDeclaration {
 impl GuestDeclaration {
     /// Shows the declaration of this process until the result is dropped. `None` if it has none. Blocks.
     pub fn show(config: &Config) -> Option<HeldFile> {
-        if config.is_on_demand || !config.declares() {
+        if config.role() == Role::Server || !config.declares() {
             return None;
         }
         let mut random = [0; 8];

@@ -10,7 +10,7 @@ use concord_raft::ports::Disk as _;
 use serde::{Deserialize, Serialize};
 
 use super::needs::Needs;
-use super::{presence, server};
+use super::{Role, presence, server};
 use crate::os;
 
 pub(super) const NAME: &str = "program.json";
@@ -109,6 +109,11 @@ impl Manifest {
         };
         replace_file(root, NAME, &serde_json::to_vec(&stored)?)
     }
+
+    /// Does the same for an operator, who may be root. The file keeps its user, because the server runs as that.
+    pub(super) fn amend(&self, root: &Path) -> io::Result<()> {
+        os::keeping_owner(&root.join(NAME), || self.write(root))
+    }
 }
 
 /// Replaces a file without secrets, atomically and durably.
@@ -164,11 +169,11 @@ pub fn program_state(data_dir: &Path, has_owner: bool) -> ProgramState {
     let is_command = presence::read(&root).map(|owner| owner.is_command);
     let found = Found::read(&root);
     let is_running = found.record().is_some_and(|record| record.is_running);
-    let is_on_demand = found.needs().is_some_and(|needs| needs.is_on_demand);
+    let role = found.needs().map(Needs::role);
     match (has_owner, is_command) {
         (true, None | Some(false)) => ProgramState::Running,
         (false, Some(false)) if presence::is_out_of_sight(&root) => ProgramState::OutOfSight,
-        _ if is_on_demand && !server::is_service(data_dir) => ProgramState::OnDemand,
+        _ if role == Some(Role::Server) && !server::is_service(data_dir) => ProgramState::OnDemand,
         (false, Some(false)) => ProgramState::Crashed,
         _ if is_running => ProgramState::Crashed,
         _ if found.needs().is_some() => ProgramState::Stopped,
@@ -201,7 +206,7 @@ pub fn forget_cluster(data_dir: &Path) -> io::Result<()> {
     if let Some(needs) = &mut record.program {
         needs.has_peers = false;
     }
-    record.write(&root)
+    record.amend(&root)
 }
 
 #[cfg(test)]

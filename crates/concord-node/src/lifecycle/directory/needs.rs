@@ -4,10 +4,11 @@
 
 mod audit;
 mod backup;
+mod folder;
 mod location;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use concord_core::memory::node_memory_bytes;
@@ -16,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::audit::AuditNeeds;
 pub(super) use self::backup::BackupNeeds;
+pub(super) use self::folder::Folder;
+use super::Role;
 use super::copy::of_original;
 use super::manifest::{absolute, root_of};
 use crate::backups::location::DIRECTORY as BACKUPS;
@@ -36,10 +39,10 @@ pub(super) struct Needs {
     pub(super) is_shared: bool,
     /// Whether the program is `concord serve`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_on_demand: bool,
+    is_on_demand: bool,
     /// Whether the settings are a declaration. Release 0.7 does not record this: see [`Needs::declares`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_declared: bool,
+    is_declared: bool,
     /// Whether a stand-in has created the store, and no program has run since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_stand_in: bool,
@@ -59,14 +62,6 @@ pub(super) struct Needs {
     unused_archive_bytes: Option<u64>,
 }
 
-/// A folder. One inside the data directory has a relative path, so that it moves with that.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub(super) struct Folder {
-    pub(super) path: String,
-    /// It tells the folder from another one at the same path, as in a container. `None` while it does not exist.
-    inode: Option<u64>,
-}
-
 /// The data directory, as a process sees it now.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Here<'a> {
@@ -79,14 +74,15 @@ impl Needs {
     /// Returns the needs of a running program. `key_id` is that of its backups.
     pub(super) fn of(config: &Config, key_id: Option<String>) -> Self {
         let data_dir = absolute(&config.data_dir);
+        let role = config.role();
         Self {
             data_dir: Folder::at(&data_dir),
             user: os::user(),
             files_user: os::user_of(&root_of(&data_dir).join(super::presence::NAME)),
             is_shared: config.shared,
-            is_on_demand: config.is_on_demand || (config.is_of_file() && !config.is_member()),
-            is_declared: config.standing.has_own_declaration,
-            is_stand_in: config.stands_in,
+            is_on_demand: role == Role::Server || (config.is_of_file() && !config.is_member()),
+            is_declared: config.is_declared,
+            is_stand_in: role == Role::StandIn,
             has_peers: config.peers.is_some(),
             from_archive: config.from_archive,
             requires_tokens: config.auth == AuthMode::On,
@@ -127,6 +123,26 @@ impl Needs {
         }
     }
 
+    /// Returns the needs that `concord.toml` declares with these settings.
+    pub(super) fn of_file(config: &Config) -> Self {
+        Self {
+            is_on_demand: true,
+            is_declared: true,
+            ..Self::without_node(config)
+        }
+    }
+
+    /// Returns the role of the recorded program.
+    pub(super) const fn role(&self) -> Role {
+        if self.is_on_demand {
+            return Role::Server;
+        }
+        if self.is_stand_in {
+            return Role::StandIn;
+        }
+        Role::Application
+    }
+
     /// Returns whether a start with defaults must continue these settings.
     pub(super) fn declares(&self) -> bool {
         let is_member = self.has_peers || self.from_archive;
@@ -134,8 +150,8 @@ impl Needs {
     }
 
     /// Returns whether only the server or a stand-in has been the program of this store.
-    pub(super) const fn is_of_script(&self) -> bool {
-        (self.is_on_demand || self.is_stand_in) && !self.has_peers && !self.from_archive
+    pub(super) fn is_of_script(&self) -> bool {
+        self.role() != Role::Application && !self.has_peers && !self.from_archive
     }
 
     /// Returns whether a program that records nothing has written an audit log or an archive since.
@@ -164,7 +180,7 @@ impl Needs {
     pub(super) fn here<'a>(&self, data_dir: &'a Path) -> Here<'a> {
         Here {
             data_dir,
-            is_original: self.data_dir.inode == os::inode_of(data_dir),
+            is_original: self.data_dir.is_identical(&Folder::at(data_dir)),
         }
     }
 
@@ -230,53 +246,6 @@ fn bytes_in(folder: &Path) -> u64 {
 /// Returns the memory of a process with these settings, if that is known.
 pub(super) fn memory_of(config: &Config) -> Option<u64> {
     node_memory_bytes(config.memory_bytes, usable_memory_bytes())
-}
-
-impl Folder {
-    fn at(path: &Path) -> Self {
-        Self {
-            path: text_of(path),
-            inode: os::inode_of(path),
-        }
-    }
-
-    fn of(path: &Path, data_dir: &Path) -> Self {
-        let path = absolute(path);
-        match path.strip_prefix(data_dir) {
-            Ok(inside) if !inside.starts_with("..") => Self::inside(&text_of(inside)),
-            Ok(_) | Err(_) => Self::at(&path),
-        }
-    }
-
-    pub(super) fn inside(name: &str) -> Self {
-        Self {
-            path: name.to_owned(),
-            inode: None,
-        }
-    }
-
-    /// Returns the path at which this process finds the folder of a setting, or why it does not.
-    fn reach(&self, setting: &str, here: Here<'_>) -> Result<PathBuf, String> {
-        let path = here.data_dir.join(&self.path);
-        if Path::new(&self.path).is_relative() {
-            return Ok(path);
-        }
-        let found = os::inode_of(&path);
-        // The program creates a missing folder when it needs it, but not on a volume that this process lacks.
-        let is_same = match self.inode {
-            Some(_) => found == self.inode,
-            None => path.parent().is_some_and(Path::is_dir),
-        };
-        match (here.is_original, is_same) {
-            (false, _) => Err(of_original(&format!("{setting} ({})", self.path))),
-            (true, false) => Err(format!(
-                "{setting} ({}) is missing here, or is another folder than the program sees: run this process where the \
-                 program runs. If the folder is lost, start the program or `concord serve` to create it again",
-                self.path
-            )),
-            (true, true) => Ok(path),
-        }
-    }
 }
 
 /// A path that is not UTF-8 is not found again, so a command then only reads.

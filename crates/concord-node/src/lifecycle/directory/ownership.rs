@@ -21,11 +21,12 @@ use tokio::time::Instant;
 
 use self::keeper::Keeper;
 pub(super) use self::keeper::usage_of;
+use super::backup_folder::{BackupFolder, CheckedDisk};
 use super::fence::{Fence, FencedDisk};
 use super::locks::GuestLock;
 use super::manifest::{self, Found};
 use super::server::{self, ServerRecord};
-use super::{LastOwner, Opener, Survey, presence, unused};
+use super::{LastOwner, Opener, Role, Survey, presence, unused};
 use crate::configuration::config::Config;
 use crate::lifecycle::compose::{open_with, own_thread};
 use crate::lifecycle::local::LocalNode;
@@ -67,6 +68,7 @@ async fn start(config: Config) -> Result<LocalNode, OpenError> {
         base,
         keeper: Arc::downgrade(&ownership.0),
         fence: Arc::clone(&ownership.0.fence),
+        backup_folder: ownership.0.backup_folder.clone(),
     };
     let opened = open_with(config.clone(), Arc::new(around)).await;
     let node = opened.map_err(|error| name_owner(error, &config.data_dir))?;
@@ -95,7 +97,7 @@ async fn start(config: Config) -> Result<LocalNode, OpenError> {
 
 /// Adds what the directory declares. A process that shares the directory has done that before it took the lock.
 fn with_declarations(config: Config) -> Result<Config, OpenError> {
-    if config.standing.is_surveyed {
+    if config.standing.role.is_some() {
         return Ok(config);
     }
     let surveyed = Survey::of(&config, Opener::Program, LastOwner::default()).into_unshared();
@@ -129,7 +131,9 @@ async fn apply_time(node: &Node<Store>, config: &Config) {
 /// Tells a node how to treat the time since the last owner has ended.
 pub(super) fn note_stop(config: &mut Config) {
     let found = Found::read(&manifest::root_of(&config.data_dir));
-    config.standing.counts_downtime = !may_have_holders(config, &found);
+    if may_have_holders(config, &found) {
+        config.standing.counts_downtime = false;
+    }
     let ahead_ms = found.record().and_then(|record| record.clock_ahead_ms);
     config.standing.clock_ahead = Millis::new(ahead_ms.filter(|_| !config.is_member()).unwrap_or(0));
 }
@@ -143,7 +147,6 @@ fn may_have_holders(config: &Config, found: &Found) -> bool {
     };
     has_remote_holders
         || config.is_member()
-        || config.standing.is_takeover
         || GuestLock::is_held(&config.data_dir)
         || server::has_invisible_clients(&config.data_dir)
 }
@@ -151,7 +154,7 @@ fn may_have_holders(config: &Config, found: &Found) -> bool {
 /// Returns whether other machines can get leases from a node. The socket for guests is an interface too, and the only
 /// port of `concord serve` is that of its metrics.
 fn listens(config: &Config) -> bool {
-    let has_listener = config.interfaces.len() > usize::from(config.shared) && !config.is_on_demand;
+    let has_listener = config.interfaces.len() > usize::from(config.shared) && config.role() != Role::Server;
     has_listener || config.is_member()
 }
 
@@ -215,6 +218,7 @@ struct Guarded {
     base: Arc<dyn Surroundings>,
     keeper: Weak<Keeper>,
     fence: Arc<Fence>,
+    backup_folder: Option<Arc<BackupFolder>>,
 }
 
 impl Surroundings for Guarded {
@@ -226,7 +230,11 @@ impl Surroundings for Guarded {
     }
 
     fn backup_disk(&self) -> Arc<dyn Disk> {
-        self.base.backup_disk()
+        let disk = self.base.backup_disk();
+        match self.backup_folder.clone() {
+            Some(folder) => Arc::new(CheckedDisk { disk, folder }),
+            None => disk,
+        }
     }
 
     fn archive_backlog_bytes(&self) -> u64 {

@@ -49,6 +49,8 @@ pub struct ServerRecord {
     pub is_detached: bool,
     /// Whether a service manager has started it.
     pub is_service: bool,
+    /// The machine version to which it raises the store, or 0 if it keeps the version. `None`: it has release 0.8.
+    pub upgrades_to: Option<u8>,
 }
 
 impl ServerRecord {

@@ -15,8 +15,8 @@ use concord_raft::os::OsDisk;
 use super::access::{self, Facts, LastOwner, Refusal};
 use super::declared::{Declarations, has_file};
 use super::manifest::{self, Found, Usage};
-use super::needs::{AuditNeeds, memory_of};
-use super::{Opener, copy, unused};
+use super::needs::{AuditNeeds, Needs, memory_of};
+use super::{Opener, Role, copy, unused};
 use crate::configuration::config::Config;
 use crate::lifecycle::local::directory_facts::Gaps;
 use crate::os;
@@ -54,7 +54,9 @@ impl Survey {
         let follows_record = overview.is_some_and(|it| it.follows_record);
         let is_denied = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
         let keeps_store = has_store && unused::foreign_to(config, &found).is_none();
+        let role = Role::of(config, opener);
         let facts = Facts {
+            role,
             opener,
             last_owner,
             node_id: config.node_id.map(|id| id.get()).filter(|_| keeps_store),
@@ -69,11 +71,12 @@ impl Survey {
                 .filter(is_denied)
                 .map(|it| it.to_string()),
             unwritable: os::check_writable(&data_dir).err().map(|it| it.to_string()),
-            other_user: users::other_user(opener, config.is_on_demand, found.needs(), &root),
-            is_on_demand: config.is_on_demand,
-            conflict: (!opener.is_command() || config.is_on_demand)
-                .then(|| conflict(config, &found, &declared))
-                .flatten(),
+            other_user: users::other_user(role, opener, found.needs(), &root),
+            conflict: match role {
+                Role::Application | Role::Server => conflict(config, &found, &declared),
+                // They apply no settings of their own.
+                Role::StandIn | Role::Command => None,
+            },
             store: found.record().map(|record| record.store).unwrap_or_default(),
             memory_bytes: memory_of(config),
             program_memory_bytes: found.needs().and_then(|needs| needs.memory_bytes),
@@ -164,7 +167,12 @@ impl Survey {
 
     /// Returns whether the program is `concord serve`. `None` if no program is recorded.
     pub fn is_on_demand(&self) -> Option<bool> {
-        self.found.needs().map(|needs| needs.is_on_demand)
+        self.recorded_role().map(|role| role == Role::Server)
+    }
+
+    /// Returns the role of the recorded program.
+    pub fn recorded_role(&self) -> Option<Role> {
+        self.found.needs().map(Needs::role)
     }
 
     /// Returns whether a process that owns the directory keeps the program from starting.

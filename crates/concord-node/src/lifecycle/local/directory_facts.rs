@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use concord_core::ids::{Revision, Timestamp};
+use concord_core::version::MachineVersion;
 
 use super::LocalNode;
 use crate::error::Error;
@@ -17,7 +18,7 @@ pub(crate) struct Problem {
 }
 
 /// Returns the declarations that do not apply. `None` if only the owner has a say in the directory. Blocks.
-pub(crate) type Problems = Arc<dyn Fn() -> Option<Vec<Problem>> + Send + Sync>;
+pub(crate) type Problems = Arc<dyn Fn(MachineVersion) -> Option<Vec<Problem>> + Send + Sync>;
 
 /// Why this process does not see the archive or the scheduled backups that the directory declares.
 #[derive(Debug)]

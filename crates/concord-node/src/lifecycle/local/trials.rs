@@ -26,6 +26,7 @@ pub(crate) struct TrialRuns {
     pub(crate) key_file: Runs,
     pub(crate) archive: Runs,
     pub(crate) record: Runs,
+    pub(crate) overdue: Runs,
     /// The highest level of each check, from 0 for `ok`, while this node checks the cluster regularly.
     pub(crate) levels: Mutex<Vec<(&'static str, u8)>>,
 }

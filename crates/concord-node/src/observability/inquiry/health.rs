@@ -228,6 +228,7 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
 }
 
 async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> Health {
+    let archive = directory::catch_up(node, occasion).boxed().await;
     let (service, status) = (node.service(), node.service().node().status());
     let description = status.describe_cluster();
     let members = with_own(status.members, status.node_id);
@@ -271,7 +272,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         cluster.add_answers(member, answers);
     }
     cluster.queues = queues::look(node, &cluster).await;
-    let findings = directory::complete(node, cluster.findings()).await;
+    let findings = directory::complete(node, cluster.findings(), archive).await;
     let level = findings.iter().map(|found| found.level).max();
     let health = Health {
         level: level.unwrap_or(HealthLevel::Ok),

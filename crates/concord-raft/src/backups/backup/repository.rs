@@ -362,9 +362,10 @@ impl BackupRepository {
 
     /// Removes the backups that `retention` does not keep at `now`.
     ///
-    /// It never removes the newest intact backup, a damaged file, one whose key is missing, or one of another cluster
-    /// ([`BackupRepository::of_cluster`]). Only intact backups count, so it reads each backup before it counts or
-    /// removes it. Before a removal, it reads those that count again. With `dry_run` it removes nothing and only returns the result.
+    /// It never removes the newest intact backup, a damaged file, one whose key is missing, one that a person has named, or
+    /// one of another cluster ([`BackupRepository::of_cluster`]). Only intact backups count, so it reads each backup before
+    /// it counts or removes it. Before a removal, it reads those that count again. With `dry_run` it removes nothing and
+    /// only returns the result.
     ///
     /// # Errors
     ///
@@ -380,6 +381,8 @@ impl BackupRepository {
         for listed in self.list()? {
             match listed.file {
                 Ok(file) if !self.is_own(file.header()) => cleaned.other_clusters.push(listed.name),
+                // A person has chosen this name, so the file neither counts nor is removed.
+                Ok(file) if listed.name != BackupName::of(file.header()) => unread.push(listed.name),
                 Ok(file) => backups.push((listed.name, file)),
                 // The file was removed after the names were listed, or cannot be read now.
                 Err(StorageError::Io { .. }) => {}

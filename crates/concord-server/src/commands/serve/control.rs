@@ -1,7 +1,7 @@
 //! Stops, restarts and replaces the running server.
 //!
 //! The request is a file in the directory, because a process id means nothing in another container. A server of release
-//! 0.7 does not look for it, and gets a signal.
+//! 0.7 does not look for it, and gets a signal. A server that refuses a restart puts its cause into the same file.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -9,16 +9,17 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use concord_cli::CliError;
+use concord_kv::interface::directory::is_locked;
 use concord_kv::interface::directory::server::{PROCESS_ID, SOCKET, ServerRecord};
-use concord_kv::interface::directory::{check_server, is_locked};
 
+use super::check;
 use super::directory::{HERE, pause, unusable};
 use super::record::Record;
 use super::settings::Settings;
 use crate::os::daemon;
 
 const REQUEST: &str = "http.stop";
-const REQUEST_BYTES_MAX: u64 = 64;
+const REQUEST_BYTES_MAX: u64 = 16 << 10;
 /// How long a server may take to see a request, or to accept connections.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long it may then take to end. It may finish a backup first.
@@ -48,21 +49,53 @@ impl Request {
     }
 
     fn send(self, server: &ServerRecord) -> io::Result<()> {
-        // Creating the file reports one that stays.
-        drop(fs::remove_file(REQUEST));
-        daemon::create_readable(REQUEST)?.write_all(self.text(server.start).as_bytes())
+        write_request_file(&self.text(server.start))
     }
+}
+
+fn write_request_file(text: &str) -> io::Result<()> {
+    // The file may belong to another user, so it is replaced. If it cannot be removed, the creation fails.
+    drop(fs::remove_file(REQUEST));
+    daemon::create_readable(REQUEST)?.write_all(text.as_bytes())
+}
+
+fn read_request_file() -> Option<String> {
+    // Opening another kind of file, such as a pipe, could block.
+    let file = Path::new(REQUEST).is_file().then(|| File::open(REQUEST))?.ok()?;
+    io::read_to_string(file.take(REQUEST_BYTES_MAX)).ok()
 }
 
 /// Returns the request to this start of the server, if there is one.
 pub(super) fn take_request(start: u64) -> Option<Request> {
-    // Opening another kind of file, such as a pipe, could block.
-    let file = Path::new(REQUEST).is_file().then(|| File::open(REQUEST))?.ok()?;
-    let text = io::read_to_string(file.take(REQUEST_BYTES_MAX)).ok()?;
+    let text = read_request_file()?;
     let mut all = [Request::Stop, Request::Restart, Request::Replace].into_iter();
     let request = all.find(|request| request.text(start) == text)?;
     drop(fs::remove_file(REQUEST));
     Some(request)
+}
+
+/// Tells `concord serve --restart` why this start of the server continues.
+pub(super) fn refuse(start: u64, cause: &CliError) {
+    tracing::error!(%cause, "refusing to restart");
+    if let Err(error) = write_request_file(&format!("refused {start}\n{cause}\n")) {
+        tracing::warn!(%error, "cannot write {REQUEST}");
+    }
+}
+
+/// Fails if this server has refused its request.
+fn check_refusal(server: &ServerRecord) -> Result<(), CliError> {
+    let text = read_request_file().unwrap_or_default();
+    let Some(cause) = text.strip_prefix(&format!("refused {}\n", server.start)) else {
+        return Ok(());
+    };
+    drop(fs::remove_file(REQUEST));
+    Err(CliError::Request {
+        code: "invalid_config",
+        message: format!(
+            "{}. The server continues with its previous settings",
+            cause.trim_end()
+        ),
+    })
 }
 
 /// `concord serve --stop`
@@ -74,11 +107,32 @@ pub(super) fn stop(path: &Path) -> Result<(), CliError> {
 /// The first half of `concord serve --restart`. An ordinary start then waits for the server, or starts one.
 pub(super) fn restart(path: &Path) -> Result<(), CliError> {
     std::env::set_current_dir(path).map_err(|error| unusable(path, error))?;
-    // A mistake in the file must not cost the running server.
+    // The running server checks the file too, but may have a program that does not know all its settings.
     Settings::load(path)?;
+    let running = ServerRecord::running(Path::new(HERE));
+    // A server of release 0.8 ends without a check.
+    if let Some(server) = running
+        && server.upgrades_to.is_none()
+    {
+        // The ordinary start replaces a detached one, after it has checked the settings as the user of the directory.
+        if server.is_detached {
+            return Ok(());
+        }
+        check::beside_server(path)?;
+        // It starts the installed program without `--restart`. In the foreground, only a second restart upgrades the store.
+        if !server.is_service {
+            restart_in_process(path)?;
+        }
+    }
+    restart_in_process(path)
+}
+
+/// Returns when the running server has started its program again, or has ended.
+fn restart_in_process(path: &Path) -> Result<(), CliError> {
     let starts_itself = ServerRecord::running(Path::new(HERE)).is_some();
     end(path, Request::Restart)?;
-    let (began, mut locked_at) = (Instant::now(), Instant::now());
+    let began = Instant::now();
+    let mut locked_at = began;
     while starts_itself && ServerRecord::running(Path::new(HERE)).is_none() {
         if is_locked(Path::new(HERE)) == Some(true) {
             locked_at = Instant::now();
@@ -91,36 +145,76 @@ pub(super) fn restart(path: &Path) -> Result<(), CliError> {
     Ok(())
 }
 
+/// The server that runs now.
+enum Running {
+    Recorded(ServerRecord),
+    /// It has release 0.7, or a full disk. It has no process id in another container.
+    Unrecorded(Option<u32>),
+}
+
+impl Running {
+    /// Returns `None` if no server has the directory. Waits for one that starts, because that has no record yet.
+    fn find() -> io::Result<Option<Self>> {
+        let began = Instant::now();
+        loop {
+            let connected = daemon::listener_of(SOCKET);
+            let record = ServerRecord::running(Path::new(HERE));
+            if is_locked(Path::new(HERE)) != Some(true) {
+                return Ok(None);
+            }
+            if let Some(record) = record {
+                return Ok(Some(Self::Recorded(record)));
+            }
+            match connected {
+                Ok(process) => return Ok(Some(Self::Unrecorded(process))),
+                Err(error) if began.elapsed() > ANSWER_TIMEOUT => return Err(error),
+                Err(_) => pause(),
+            }
+        }
+    }
+
+    fn ask(&self, request: Request) -> io::Result<()> {
+        match self {
+            Self::Recorded(server) => request.send(server),
+            Self::Unrecorded(Some(process)) => daemon::terminate(*process),
+            Self::Unrecorded(None) => Err(io::Error::other(
+                "it has an earlier release, and runs in another container: run this command there",
+            )),
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        let here = Path::new(HERE);
+        match self {
+            Self::Recorded(server) => {
+                ServerRecord::running(here).is_none_or(|found| found.start != server.start)
+            }
+            Self::Unrecorded(process) => {
+                is_locked(here) != Some(true)
+                    || daemon::listener_of(SOCKET).is_ok_and(|found| found != *process)
+            }
+        }
+    }
+}
+
 /// Returns when the server that runs now has ended.
 fn end(path: &Path, request: Request) -> Result<(), CliError> {
     let failed = |error| CliError::io(format!("cannot stop the server of {}", path.display()), error);
-    let (here, began) = (Path::new(HERE), Instant::now());
-    // A server that starts has no record yet.
-    let (running, process) = loop {
-        let (connected, running) = (daemon::listener_of(SOCKET), ServerRecord::running(here));
-        match connected {
-            _ if is_locked(here) != Some(true) => return Ok(()),
-            Err(error) if running.is_none() && began.elapsed() > ANSWER_TIMEOUT => return Err(failed(error)),
-            Err(_) if running.is_none() => pause(),
-            connected => break (running, connected.ok().flatten()),
-        }
+    let Some(running) = Running::find().map_err(failed)? else {
+        return Ok(());
     };
-    match &running {
-        Some(server) => request.send(server).map_err(failed)?,
-        None => process
-            .ok_or_else(out_of_sight)
-            .and_then(daemon::terminate)
-            .map_err(failed)?,
-    }
-    let still_runs = || match &running {
-        Some(server) => ServerRecord::running(here).is_some_and(|found| found.start == server.start),
-        None => {
-            is_locked(here) == Some(true) && daemon::listener_of(SOCKET).ok().is_none_or(|it| it == process)
+    running.ask(request).map_err(failed)?;
+    let began = Instant::now();
+    while !running.has_ended() {
+        if let Running::Recorded(server) = &running {
+            check_refusal(server)?;
         }
-    };
-    while still_runs() {
-        let is_unseen = Path::new(REQUEST).exists();
-        if began.elapsed() > if is_unseen { ANSWER_TIMEOUT } else { END_TIMEOUT } {
+        // A server that has taken the request may finish a backup first, so it gets more time.
+        let limit = match Path::new(REQUEST).exists() {
+            true => ANSWER_TIMEOUT,
+            false => END_TIMEOUT,
+        };
+        if began.elapsed() > limit {
             drop(fs::remove_file(REQUEST));
             return Err(failed(io::Error::other(
                 "it does not react: resume or kill that process",
@@ -131,23 +225,34 @@ fn end(path: &Path, request: Request) -> Result<(), CliError> {
     Ok(())
 }
 
-fn out_of_sight() -> io::Error {
-    io::Error::other("it has an earlier release, and runs in another container: run this command there")
+/// Asks the server that accepts connections to end, if this process replaces it. Returns whether it has asked.
+///
+/// # Errors
+///
+/// Why the process of `--restart` could not serve in its place.
+pub(super) fn replace(path: &Path, own: &Record, is_restart: bool) -> Result<bool, CliError> {
+    let Some(running) = ServerRecord::running(Path::new(HERE)) else {
+        return Ok(own.is_service() && terminate_earlier_release());
+    };
+    if !own.replaces(&running) {
+        return Ok(false);
+    }
+    // A service reports its own error, and may be a guest.
+    if !own.is_service()
+        && let Err(error) = check::successor(path)
+    {
+        // A client that cannot serve uses the server that runs.
+        return if is_restart { Err(error) } else { Ok(false) };
+    }
+    Ok(Request::Replace.send(&running).is_ok())
 }
 
-/// Asks the server that accepts connections to end, if this process replaces it. Returns whether it has asked.
-pub(super) fn replace(path: &Path, own: &Record) -> bool {
-    let can_serve = || Settings::load(path).is_ok_and(|settings| check_server(&settings.config).is_ok());
-    if let Some(running) = ServerRecord::running(Path::new(HERE)) {
-        // A service reports its own error, and may be a guest.
-        let is_due = own.replaces(&running) && (own.is_service() || can_serve());
-        return is_due && Request::Replace.send(&running).is_ok();
+/// Ends a server of release 0.7, which has no record. Returns whether it has.
+fn terminate_earlier_release() -> bool {
+    // On a full disk, a server of this release has neither its record nor its process id. It stays.
+    if !fs::metadata(PROCESS_ID).is_ok_and(|file| file.len() > 0) {
+        return false;
     }
-    // On a full disk, a server of this release has neither its record nor its process id.
-    let is_earlier = fs::metadata(PROCESS_ID).is_ok_and(|file| file.len() > 0);
-    let process = daemon::listener_of(SOCKET).ok().flatten().filter(|_| is_earlier);
-    process.is_some_and(|process| {
-        (own.is_service() || (daemon::is_detached(process) && can_serve()))
-            && daemon::terminate(process).is_ok()
-    })
+    let process = daemon::listener_of(SOCKET).ok().flatten();
+    process.is_some_and(|process| daemon::terminate(process).is_ok())
 }

@@ -6,7 +6,6 @@ use std::env;
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::Duration;
 
 use concord_cli::{CliError, ServeArgs};
 
@@ -20,7 +19,7 @@ const STARTS_MAX: u32 = 3;
 const INHERITED: [&str; 4] = ["LD_LIBRARY_PATH", "SSL_CERT_DIR", "SSL_CERT_FILE", "TZDIR"];
 
 /// Returns when a process serves the directory. The end of this process then leaves the server without a parent.
-pub(super) fn start(path: &Path, idle: Duration) -> Result<(), CliError> {
+pub(super) fn start(path: &Path, args: &ServeArgs) -> Result<(), CliError> {
     let user = daemon::user_for(path);
     let as_user = user.map(|(user, _)| {
         format!(" as the user of its directory (uid {user}), who must be able to run this program")
@@ -36,7 +35,7 @@ pub(super) fn start(path: &Path, idle: Duration) -> Result<(), CliError> {
     };
     daemon::prepare_for_child();
     let mut starts = 1;
-    while let Some(status) = spawn(path, idle, user).map_err(failed)? {
+    while let Some(status) = spawn(path, args, user).map_err(failed)? {
         match status.code().and_then(|code| u8::try_from(code).ok()) {
             Some(0) => break,
             Some(code) => return Err(CliError::Exited(code)),
@@ -51,7 +50,7 @@ pub(super) fn start(path: &Path, idle: Duration) -> Result<(), CliError> {
 }
 
 /// Starts a server. Returns its status if it has ended before it was ready.
-fn spawn(path: &Path, idle: Duration, user: Option<(u32, u32)>) -> io::Result<Option<ExitStatus>> {
+fn spawn(path: &Path, args: &ServeArgs, user: Option<(u32, u32)>) -> io::Result<Option<ExitStatus>> {
     let mut server = Command::new(env::current_exe()?);
     if let Some(user) = user {
         daemon::run_as(&mut server, user);
@@ -59,7 +58,8 @@ fn spawn(path: &Path, idle: Duration, user: Option<(u32, u32)>) -> io::Result<Op
     let mut server = server
         .arg("serve")
         .arg(path)
-        .args(["--detached", "--idle", &format!("{}ms", idle.as_millis())])
+        .args(["--detached", "--idle", &format!("{}ms", args.idle.as_millis())])
+        .args(args.restart.then_some("--restart"))
         .env_clear()
         .envs(
             INHERITED
@@ -75,7 +75,7 @@ fn spawn(path: &Path, idle: Duration, user: Option<(u32, u32)>) -> io::Result<Op
 }
 
 /// Replaces this process by the installed program, so that its user, its limits and its service manager stay.
-pub(super) fn start_again(program: &Path, path: &Path, args: &ServeArgs) -> CliError {
+pub(super) fn start_again(program: &Path, path: &Path, args: &ServeArgs, is_restart: bool) -> CliError {
     let mut server = Command::new(program);
     server.arg("serve").arg(path);
     if args.service {
@@ -87,6 +87,7 @@ pub(super) fn start_again(program: &Path, path: &Path, args: &ServeArgs) -> CliE
             "--foreground"
         };
         server.args([mode, "--idle", &format!("{}ms", args.idle.as_millis())]);
+        server.args(is_restart.then_some("--restart"));
     }
     let error = daemon::replace_process(&mut server);
     tracing::warn!(%error, "cannot start the installed program");

@@ -64,7 +64,7 @@ impl Directory {
     pub(super) fn lock(
         path: &Path,
         is_service: bool,
-        replace: impl Fn() -> bool,
+        replace: impl Fn() -> Result<bool, CliError>,
     ) -> Result<Option<Self>, CliError> {
         let failed = |error| unusable(path, error);
         std::env::set_current_dir(path).map_err(failed)?;
@@ -171,7 +171,7 @@ fn lock_or_connect(
     lock: &File,
     path: &Path,
     is_service: bool,
-    replace: impl Fn() -> bool,
+    replace: impl Fn() -> Result<bool, CliError>,
 ) -> Result<bool, CliError> {
     let (began, mut denied_at, mut served_at) = (Instant::now(), None, Instant::now());
     let try_lock = || match lock.try_lock() {
@@ -188,7 +188,7 @@ fn lock_or_connect(
             served_at = Instant::now();
         }
         let error = match daemon::listener_of(SOCKET) {
-            Ok(_) if is_left_to_service || !replace() => return Ok(false),
+            Ok(_) if is_left_to_service || !replace()? => return Ok(false),
             Ok(_) if soon(try_lock)? => return Ok(true),
             Ok(_) => io::Error::other("its server was asked to end"),
             Err(error) => error,

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use concord_cli::{CliError, ServeArgs};
+use concord_core::version::MachineVersion;
 use concord_kv::interface::directory::HeldFile;
 use concord_kv::interface::directory::server::ServerRecord;
 use concord_kv::interface::{random, store_capacity};
@@ -34,7 +35,13 @@ impl Record {
         own.program = program.to_string_lossy().into_owned();
         own.program_stamp = stamp_of(&program);
         own.memory_bytes = usable_memory_bytes();
-        (own.is_detached, own.is_service) = (args.detached, args.service);
+        own.is_detached = args.detached;
+        own.is_service = args.service;
+        own.upgrades_to = Some(if upgrades(args) {
+            MachineVersion::NEWEST.get()
+        } else {
+            0
+        });
         Ok(Self {
             program,
             own,
@@ -81,24 +88,51 @@ impl Record {
     pub(super) const fn is_service(&self) -> bool {
         self.own.is_service
     }
+
+    pub(super) const fn is_detached(&self) -> bool {
+        self.own.is_detached
+    }
+
+    pub(super) const fn has_new_program(&self) -> bool {
+        self.own.has_new_program
+    }
+
+    /// Returns the path by which this process has started.
+    pub(super) fn program(&self) -> &Path {
+        &self.program
+    }
 }
 
-/// I35: a service replaces every other server. A client replaces only one that a client has started, and only with a
-/// newer program, or with the memory that the store needs.
+/// I35: returns whether this server raises the machine version. Only an operator starts such a server, and no client.
+pub(super) const fn upgrades(args: &ServeArgs) -> bool {
+    args.restart || args.service
+}
+
+/// I35: returns whether a server that starts takes the place of the one that runs.
 fn replaces(own: &ServerRecord, running: &ServerRecord) -> bool {
-    if own.is_service || !running.is_detached {
-        return own.is_service && !running.is_service;
+    if running.is_service {
+        return false;
     }
-    let numbers = |release: &str| -> Vec<u64> {
-        release
-            .split(['.', '-'])
-            .map_while(|it| it.parse().ok())
-            .collect()
-    };
+    if own.is_service {
+        return true;
+    }
+    // A server in the foreground stays, because its terminal or its supervisor would lose it.
+    if !running.is_detached {
+        return false;
+    }
+    let order = numbers_of(&own.release).cmp(&numbers_of(&running.release));
+    // `--restart` replaces a server that could not become this release by itself, or that a client has started meanwhile.
+    if own.upgrades_to > Some(0) {
+        return order.is_gt() || (order.is_eq() && own.upgrades_to > running.upgrades_to);
+    }
+    // A client changes no release. It only brings the memory that the store needs.
     let memories = own.memory_bytes.zip(running.memory_bytes);
-    let has_more = running.lacks_memory && memories.is_some_and(|(own, other)| is_far_more(own, other));
-    let order = numbers(&own.release).cmp(&numbers(&running.release));
-    order.is_gt() || (order.is_eq() && has_more)
+    order.is_eq() && running.lacks_memory && memories.is_some_and(|(own, other)| is_far_more(own, other))
+}
+
+fn numbers_of(release: &str) -> Vec<u64> {
+    let parts = release.split(['.', '-']);
+    parts.map_while(|part| part.parse().ok()).collect()
 }
 
 /// A small difference is not worth a restart.
@@ -119,17 +153,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn i35_only_a_newer_program_more_memory_or_a_service_replaces_a_server() {
+    fn i35_only_a_restart_more_memory_or_a_service_replaces_a_server() {
         let server = |release: &str, memory_mib: u64, kind: &str| {
             let mut record = ServerRecord::default();
             (record.release, record.memory_bytes) = (release.to_owned(), Some(memory_mib << 20));
             record.lacks_memory = kind == "small";
-            (record.is_detached, record.is_service) =
-                (["client", "small"].contains(&kind), kind == "service");
+            record.is_detached = ["client", "small", "restart"].contains(&kind);
+            record.is_service = kind == "service";
+            record.upgrades_to = Some(u8::from(["restart", "service"].contains(&kind)));
             record
         };
         for (own, running, expected) in [
-            (("0.10.0", 256, "client"), ("0.9.1", 999, "client"), true),
+            (("0.10.0", 256, "client"), ("0.9.1", 999, "client"), false),
+            (("0.10.0", 999, "client"), ("0.9.1", 256, "small"), false),
+            (("0.10.0", 256, "restart"), ("0.9.1", 256, "restart"), true),
+            (("0.9.1", 256, "restart"), ("0.9.1", 256, "client"), true),
+            (("0.9.1", 256, "restart"), ("0.9.1", 256, "restart"), false),
+            (("0.9.1", 256, "restart"), ("0.10.0", 256, "client"), false),
+            (("0.10.0", 256, "restart"), ("0.9.1", 256, "foreground"), false),
             (("0.9.1", 999, "client"), ("0.10.0", 256, "small"), false),
             (("0.9.1", 999, "client"), ("0.9.1", 256, "small"), true),
             (("0.9.1", 260, "client"), ("0.9.1", 256, "small"), false),

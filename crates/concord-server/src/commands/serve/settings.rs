@@ -35,6 +35,11 @@ impl Settings {
         config.settings_file = id.map(|id| Arc::new(SettingsFile::new(config.clone(), id, true)));
         Ok(Self { loaded, config, http })
     }
+
+    /// Returns the setting `metrics.listen`.
+    pub(super) fn metrics_address(&self) -> Option<&str> {
+        self.loaded.config.metrics_listen.as_deref()
+    }
 }
 
 fn load(path: &Path) -> Result<Loaded, CliError> {

@@ -81,7 +81,7 @@ async fn a_restart_loads_new_settings_and_a_new_program_and_clients_keep_their_l
 }
 
 /// Runs the command of the shipped unit on a directory, and waits until it has told systemd that it serves.
-fn start_service(dir: &Path, systemd: &UnixDatagram) -> Running {
+pub(super) fn start_service(dir: &Path, systemd: &UnixDatagram) -> Running {
     let line = UNIT
         .lines()
         .find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/concord "))

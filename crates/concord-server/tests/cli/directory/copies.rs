@@ -37,7 +37,7 @@ async fn a_copy_stays_a_copy_after_its_original_has_moved() {
 }
 
 #[test]
-fn health_names_the_history_of_a_clone_while_nothing_runs() {
+fn health_names_the_history_of_a_clone() {
     let root = tempfile::tempdir().unwrap();
     let [dir, clone, aside, backups] =
         &["data", "clone", "aside", "backups"].map(|name| root.path().join(name));
@@ -52,14 +52,17 @@ fn health_names_the_history_of_a_clone_while_nothing_runs() {
     assert!(before.starts_with("ok"), "{before}");
 
     // On another machine, a clone does not see its original.
+    control(dir, "--stop");
     copy(dir, clone);
     fs::rename(dir, aside).unwrap();
     let accepted = concord().arg("accept-move").arg(clone).output().unwrap();
     assert!(accepted.status.success(), "{accepted:?}");
     fs::rename(aside, dir).unwrap();
     ok(clone, "put k clone");
+    control(clone, "--stop");
     ok(dir, "put k original");
     for (dir, history) in [(clone, 1), (dir, 2)] {
+        control(dir, "--stop");
         let (_, found) = health(dir, "archive");
         let warning = format!("writes history {history} of an archive that has several");
         assert!(found.contains(&warning), "{found}");
@@ -67,7 +70,7 @@ fn health_names_the_history_of_a_clone_while_nothing_runs() {
 }
 
 #[test]
-fn a_copy_without_its_settings_file_is_told_how_to_write_again() {
+fn a_copy_without_its_settings_file_writes_without_the_backups_of_its_original() {
     let root = tempfile::tempdir().unwrap();
     let [dir, test, backups] = &["data", "test", "backups"].map(|name| root.path().join(name));
     declare(
@@ -77,12 +80,11 @@ fn a_copy_without_its_settings_file_is_told_how_to_write_again() {
     Server::start(dir);
     control(dir, "--stop");
     copy(dir, test);
-    fs::remove_file(test.join("concord.toml")).unwrap();
     let before = files(backups);
-    fails(test, "put k v", "`concord serve` on it once");
+    fails(test, "put k v", "is a copy");
 
-    Server::start(test);
-    control(test, "--stop");
+    fs::remove_file(test.join("concord.toml")).unwrap();
     ok(test, "put k v");
+    control(test, "--stop");
     assert!(files(backups) == before);
 }

@@ -1,6 +1,8 @@
 //! I34, I35: each pair of openers leaves a directory alike in both orders, overlapping and one after the other.
 //!
 //! Each pair gets one kind of directory. With `CONCORD_TEST_ALL_PAIRS`, it gets all of them.
+//!
+//! A command has no row: it is a client of the server, or else keeps the rules of a stand-in. One writes after each pair.
 
 #![expect(clippy::indexing_slicing, reason = "tests fail by panicking")]
 
@@ -32,7 +34,6 @@ enum Opener {
     Container,
     /// A server of a user who may not write the directory.
     OtherUser,
-    Command,
     StandIn,
     /// `concord start` with defaults.
     Start,
@@ -40,12 +41,11 @@ enum Opener {
     Declared,
 }
 
-const OPENERS: [Opener; 8] = [
+const OPENERS: [Opener; 7] = [
     Opener::Server,
     Opener::SmallServer,
     Opener::Container,
     Opener::OtherUser,
-    Opener::Command,
     Opener::StandIn,
     Opener::Start,
     Opener::Declared,
@@ -68,7 +68,6 @@ struct Scene {
 /// An opener that has the directory open.
 enum Open {
     Server(Command),
-    Command,
     Handle(Concord),
     Process(Running),
 }
@@ -139,7 +138,6 @@ impl Scene {
                 assert!(!refused.status.success(), "{refused:?}");
                 None
             }
-            Opener::Command => Some(Open::Command),
             Opener::StandIn => Concord::open(config(dir).stand_in()).await.ok().map(Open::Handle),
             Opener::Declared => Concord::open(self.declared()).await.ok().map(Open::Handle),
             Opener::Start => self.start().await.map(Open::Process),
@@ -186,7 +184,6 @@ impl Scene {
                 let line = format!(r#"PUT kv/{opener:?}?timeout=1m {{"value":1}}"#);
                 is_served && Server::running(&self.dir).ask_visibly(&line, "revision").is_u64()
             }
-            Some(Open::Command) => run(&self.dir, "put Command 1").status.success(),
             Some(Open::Process(_)) => {
                 let guest = Concord::open_for_command(config(&self.dir)).await.unwrap();
                 guest.put("Start", 1).await.is_ok() && guest.shutdown().await.is_ok()
@@ -197,7 +194,7 @@ impl Scene {
 
     async fn close(&self, open: Option<Open>, opener: Opener) {
         match open {
-            None | Some(Open::Command) => {}
+            None => {}
             Some(Open::Server(mut starter)) if opener == Opener::Container => {
                 if starter.output().unwrap().status.success() {
                     Server::running(&self.dir).end_with_container().await;
@@ -213,7 +210,7 @@ impl Scene {
     }
 
     /// Lets an opener write alone. A refusal changes no file.
-    async fn alone(&self, opener: Opener) -> bool {
+    async fn alone(&self, opener: Opener) {
         let before = files(&self.dir);
         let mut open = self.open(opener).await;
         let has_written = self.write(&mut open, opener).await;
@@ -222,28 +219,21 @@ impl Scene {
             has_written || opener == Opener::Start || files(&self.dir) == before,
             "{opener:?}"
         );
-        has_written
     }
 
     async fn run(&self, [first, second]: [Opener; 2], overlaps: bool) {
-        let has_written = if overlaps {
-            let mut earlier = self.open(first).await;
-            let has_written = self.write(&mut earlier, first).await;
-            let mut later = self.open(second).await;
-            self.write(&mut later, second).await;
-            self.close(earlier, first).await;
-            self.write(&mut later, second).await;
-            self.close(later, second).await;
-            has_written
-        } else {
-            let has_written = self.alone(first).await;
-            self.alone(second).await;
-            has_written
-        };
-        // A command creates no store.
-        if !has_written && first == Opener::Command {
+        if !overlaps {
             self.alone(first).await;
+            self.alone(second).await;
+            return;
         }
+        let mut earlier = self.open(first).await;
+        self.write(&mut earlier, first).await;
+        let mut later = self.open(second).await;
+        self.write(&mut later, second).await;
+        self.close(earlier, first).await;
+        self.write(&mut later, second).await;
+        self.close(later, second).await;
     }
 
     /// Returns the store, its limit and its safeguards after one further write. `None` without a store.
@@ -251,6 +241,7 @@ impl Scene {
         let dir = &self.dir;
         dir.join("identity").exists().then_some(())?;
         let is_writable = run(dir, "put last 1").status.success();
+        control(dir, "--stop");
         let opened = Concord::open_as(config(dir), directory::Opener::Health).await;
         let (db, mut keys) = (opened.unwrap().db, Vec::new());
         let names = OPENERS.map(|opener| format!("{opener:?}"));
@@ -291,6 +282,10 @@ struct Outcome {
 }
 
 async fn check_pair(pair: [Opener; 2], origin: Origin, has_file: bool) {
+    // In such a copy, only a program with defaults can be the owner. Any other opener writes only as its guest.
+    if origin == Origin::Copied && has_file && pair.contains(&Opener::Start) {
+        return;
+    }
     let is_program = |opener: &Opener| matches!(opener, Opener::Start | Opener::Declared);
     // Without a setting or a program, whoever creates a store gives it its limit.
     let creator_decides = origin == Origin::Empty
@@ -354,8 +349,8 @@ table! {
     0 both_orders_end_alike_in_a_restored_directory: Restored, false;
     1 both_orders_end_alike_in_a_restored_directory_with_settings: Restored, true;
     2 both_orders_end_alike_in_a_moved_directory_with_settings: Moved, true;
-    3 both_orders_end_alike_in_an_empty_directory_with_settings: Empty, true;
-    4 both_orders_end_alike_in_a_copy_with_settings: Copied, true;
+    3 both_orders_end_alike_in_a_copy_with_settings: Copied, true;
+    4 both_orders_end_alike_in_an_empty_directory_with_settings: Empty, true;
     5 both_orders_end_alike_in_a_copy: Copied, false;
     6 both_orders_end_alike_in_an_empty_directory: Empty, false;
     7 both_orders_end_alike_in_a_moved_directory: Moved, false;

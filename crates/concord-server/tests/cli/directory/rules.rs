@@ -171,6 +171,8 @@ async fn i35_a_small_server_keeps_the_limit_protects_itself_and_gives_way() {
         "{refused}"
     );
     assert_eq!(limit(dir), created);
+    let (code, found) = health(dir, "settings");
+    assert!(code == 1 && found.contains("too little memory"), "{found}");
 
     let large = Server::start(dir);
     small.ended().await;
@@ -338,7 +340,7 @@ async fn i37_commands_finish_snapshots_and_scheduled_backups_and_health_checks_t
 }
 
 #[tokio::test]
-async fn i37_health_fails_while_nothing_runs_and_a_declared_folder_is_lost_or_replaced() {
+async fn i37_health_fails_while_a_declared_folder_is_lost_or_replaced() {
     let cases = [
         ("interval = '1h'", &["backups"][..]),
         ("continuous = true", &["archive"]),
@@ -363,6 +365,7 @@ async fn i37_health_fails_while_nothing_runs_and_a_declared_folder_is_lost_or_re
         // Like a mount point without its volume.
         fs::create_dir(backups).unwrap();
         assert_degraded();
+        control(dir, "--stop");
         fs::rename(away, backups).unwrap();
         assert_eq!(health(dir, "backups").0, 0, "{settings}");
     }
@@ -385,7 +388,7 @@ async fn i37_the_end_of_a_container_leaves_the_backup_and_the_archive_complete()
 
     // A client that does not wait leaves the work to the next start.
     Server::start(dir).kill().await;
-    fs::remove_dir_all(backups).unwrap();
+    replace_files(backups, Vec::new());
     fs::remove_file(dir.join("http.sock")).unwrap();
     let server = Server::start(dir);
     eventually("the backup exists", async || {

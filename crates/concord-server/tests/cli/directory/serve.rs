@@ -11,7 +11,7 @@ use concord_kv::config::AuditConfig;
 use rustix::process::{Signal, getsid};
 use serde_json::Value;
 
-use super::server::{Server, answer, command, pass, text};
+use super::server::{Server, answer, command, control, pass, text};
 use super::{config, ok, stderr};
 use crate::process::{concord, eventually};
 
@@ -121,6 +121,7 @@ async fn the_settings_of_the_directory_apply_and_a_failed_start_names_them() {
     first.signal(Signal::KILL);
     first.ended().await;
     ok(dir, "put k v");
+    control(dir, "--stop");
     fs::write(
         &settings,
         "audit.enabled = true\nhttp.header_timeout = '500ms'\nhttp.idle_timeout = '500ms'",

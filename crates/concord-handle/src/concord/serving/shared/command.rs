@@ -4,7 +4,7 @@ use std::path::Path;
 
 use concord_node::OpenError;
 use concord_node::config::Config;
-use concord_node::directory::{self, Opener, ProgramState, Survey};
+use concord_node::directory::{self, Opener, ProgramState, Role, Survey};
 
 use super::directory::{Directory, RECORD};
 use crate::concord::Concord;
@@ -19,6 +19,8 @@ pub struct Opened {
     pub program: ProgramState,
     /// Whether the command has loaded the store only to read it.
     pub is_reader: bool,
+    /// Whether it has reached `concord serve`, or why not. `None` if it has not tried.
+    pub server: Option<Result<(), String>>,
     /// What its user must know about the answers.
     pub notes: Vec<String>,
 }
@@ -30,17 +32,23 @@ pub fn survey(config: &Config) -> Survey {
 
 /// Returns whether a process with these settings stands in for the program of its directory.
 pub fn stands_in(config: &Config) -> bool {
-    if !config.stands_in && !config.is_on_demand {
+    let role = Role::of(config, Opener::Program);
+    if role == Role::Application {
         return false;
     }
     let found = survey(config);
-    // Without a recorded program, the directory was restored, is of an earlier release, or its first start was killed.
-    let is_for_server =
-        || config.settings_file.is_some() || Directory::at(&config.data_dir).record().is_on_demand;
-    let is_program = config.is_on_demand
-        && found.member_by().is_none()
-        && found.is_on_demand().unwrap_or_else(is_for_server);
-    found.has_store() && !is_program
+    if !found.has_store() {
+        return false;
+    }
+    if role == Role::StandIn || found.member_by().is_some() {
+        return true;
+    }
+    if let Some(recorded) = found.recorded_role() {
+        return recorded != Role::Server;
+    }
+    // No program is recorded after a restore, an earlier release or a killed first start. The server is then the program
+    // only if `concord.toml` or the last owner says so.
+    config.settings_file.is_none() && !Directory::at(&config.data_dir).record().is_on_demand
 }
 
 /// Checks that `concord serve` with these settings could own its directory, and changes nothing.

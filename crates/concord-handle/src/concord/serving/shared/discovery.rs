@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use concord_node::config::Config;
 use concord_node::directory::{
-    Fingerprint, GuestDeclaration, HeldFile, Opener, Survey, Time, check_other_views, lacking_safeguards,
-    record_settings_file,
+    Fingerprint, GuestDeclaration, HeldFile, Opener, Role, Survey, Time, check_other_views,
+    lacking_safeguards, record_settings_file,
 };
 use concord_node::{LocalNode, OpenError, OpenErrorKind};
 use concord_remote::Link as _;
@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::client::Client;
 use super::directory::{self, Directory, Holder};
 use super::{owner, unless_stopped};
 use crate::error::ErrorKind;
@@ -38,8 +39,11 @@ pub(super) struct Discovery {
     pub(super) directory: Directory,
     pub(super) link: SocketLink,
     pub(super) config: Config,
+    role: Role,
     /// [`Opener::Program`] also after a takeover.
     pub(super) opener: Opener,
+    /// `None` if this process cannot start `concord serve`.
+    pub(super) client: Option<Client>,
     /// The declaration of a program, while it is a guest.
     pub(super) declaration: Mutex<Option<HeldFile>>,
 }
@@ -69,15 +73,68 @@ impl From<OpenError> for Miss {
 }
 
 impl Discovery {
-    pub(super) fn new(directory: Directory, mut config: Config, opener: Opener) -> Self {
+    pub(super) fn new(
+        directory: Directory,
+        mut config: Config,
+        opener: Opener,
+        client: Option<Client>,
+    ) -> Self {
         // The working directory may change while the handle lives.
         directory.path().clone_into(&mut config.data_dir);
         Self {
             directory,
             link: SocketLink::default(),
+            role: Role::of(&config, opener),
             config,
             opener,
+            client,
             declaration: Mutex::default(),
+        }
+    }
+
+    /// Returns the client, if this command needs `concord serve` now.
+    pub(super) fn needed_client(&self) -> Option<&Client> {
+        let client = self.client.as_ref()?;
+        self.survey(false).needs_server().then_some(client)
+    }
+
+    /// Starts the server that this command needs. This comes first, because a start may take longer than the timeout.
+    pub(super) async fn start_server(&self) -> Result<(), OpenError> {
+        // Any owner can answer a command. Only `health` must also find out whether other clients can connect.
+        if self.opener != Opener::Health && self.directory.holder() != Holder::None {
+            return Ok(());
+        }
+        let Some(client) = self.needed_client() else {
+            return Ok(());
+        };
+        match client.reach(self.directory.path()).await {
+            Err(error) if self.opener == Opener::Command => Err(error),
+            // Any other command still reads the store, and reports the cause.
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Leaves a directory without an owner to `concord serve`, if this command is its client. Returns `Ok` if the command
+    /// continues by itself: it is no client, or it only reads because no server starts.
+    async fn leave_to_server(&self, survey: &mut Survey, is_takeover: bool) -> Result<(), Miss> {
+        let Some(client) = &self.client else {
+            return Ok(());
+        };
+        if !survey.needs_server() {
+            return Ok(());
+        }
+        // The start has failed a moment ago. A second one would only wait for a service again.
+        if !is_takeover && let Some(Err(cause)) = client.reached() {
+            survey.read_without_server(&cause);
+            return Ok(());
+        }
+        match client.reach(self.directory.path()).await {
+            Ok(()) => Err(Miss::Busy),
+            Err(error) if self.opener == Opener::Command => Err(Miss::Failed(error)),
+            Err(error) => {
+                survey.read_without_server(&error.to_string());
+                Ok(())
+            }
         }
     }
 
@@ -88,7 +145,7 @@ impl Discovery {
         let process = os::peer(&stream).and_then(|(_, process)| process);
         self.link.set_peer(self.directory.describe_owner(process));
         // I34: the server with `concord.toml` has a declaration, so a command hands over to it as well.
-        let has_claim = !self.opener.is_command() || (self.config.is_on_demand && self.config.declares());
+        let has_claim = !self.opener.is_command() || (self.role == Role::Server && self.config.declares());
         let can_own = has_claim && self.survey(is_takeover).to_own().is_ok();
         if !self.opener.is_command() && self.declaration.lock().is_none() {
             *self.declaration.lock() = GuestDeclaration::show(&self.config);
@@ -126,7 +183,7 @@ impl Discovery {
 
     /// I34: a guest names each of its safeguards that the owner lacks. The health check of the owner does so too.
     pub(super) async fn report_lacking(&self) {
-        if self.config.is_on_demand {
+        if self.role == Role::Server {
             record_settings_file(&self.config);
         } else if self.opener.is_command() {
             return;
@@ -158,7 +215,7 @@ impl Discovery {
 
     /// Returns the state that this process reads. `None`: it becomes the owner.
     fn way(&self, survey: &Survey, is_takeover: bool) -> Result<Option<Time>, Miss> {
-        let may_create = !self.opener.is_command() || (self.config.stands_in && !is_takeover);
+        let may_create = !self.opener.is_command() || (self.role == Role::StandIn && !is_takeover);
         if !survey.has_store() && !may_create {
             return Err(Miss::Unable(self.directory.no_store()));
         }
@@ -181,6 +238,7 @@ impl Discovery {
                 Holder::Unshared => return Err(Miss::Unable(self.directory.unshared())),
             }
         }
+        self.leave_to_server(&mut survey, is_takeover).await?;
         if let Some(time) = self.way(&survey, is_takeover)? {
             let node = self.read(&mut survey, time, &fingerprint).await?;
             return Ok(Found::Reader(node, fingerprint, Box::new(survey)));
@@ -200,7 +258,9 @@ impl Discovery {
             .to_own()
             .map_err(|it| Miss::Unable(self.directory.refusal(it, true)))?;
         self.declaration.lock().take();
-        Ok(Found::Node(owner::open(config, self.opener, lock).await?))
+        Ok(Found::Node(
+            owner::open(config, self.role, self.opener, lock).await?,
+        ))
     }
 
     /// Loads the store, and checks the decision with what it shows.

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::connection::Handover;
 use super::discovery::{Discovery, Found};
-use super::{End, Guest, GuestHandle, Progress, connection, owner, unless_stopped};
+use super::{End, Guest, GuestHandle, Progress, client, connection, owner, unless_stopped};
 use crate::concord::remote::Remote;
 use crate::concord::{Backend, Concord};
 use crate::error::{Error, ErrorKind};
@@ -63,7 +63,7 @@ impl Discovery {
                 is_alive = GuestLock::take(self.directory.path());
             }
             match found {
-                Found::Owner(stream) => drop(unless_stopped(&mut must_stop, self.link.run(stream)).await),
+                Found::Owner(stream) => self.use_owner(stream, &mut must_stop).await,
                 Found::Node(node) => {
                     if let Some(ended) = self.own(&node, &mut must_stop, progress).await {
                         return ended;
@@ -86,6 +86,24 @@ impl Discovery {
                     return (StopReason::Shutdown, Err(error));
                 }
             }
+        }
+    }
+
+    /// Carries calls to another process, until that or this handle ends.
+    async fn use_owner(&self, stream: os::Stream, must_stop: &mut watch::Receiver<bool>) {
+        let calls = unless_stopped(must_stop, self.link.run(stream));
+        if self.needed_client().is_none() {
+            calls.await;
+            return;
+        }
+        let is_stopped = tokio::select! {
+            biased;
+            // The second future has no end.
+            ended = calls => ended.is_none(),
+            () = client::keep_server(self.directory.path()) => false,
+        };
+        if is_stopped {
+            client::await_overdue(self.directory.path()).await;
         }
     }
 

@@ -10,7 +10,7 @@ use concord_audit::Origin;
 use concord_core::memory::MemoryPlan;
 use concord_input::path::FileId;
 use concord_node::config::{Config, ConfigError};
-use concord_node::directory::{GuestLock, Opener};
+use concord_node::directory::{GuestLock, Opener, Role};
 use concord_node::interface::{Bound, Interface, Server, Tls};
 use concord_node::{LocalNode, OpenError, OpenErrorKind};
 use concord_raft::StopReason;
@@ -35,21 +35,21 @@ const CALLS_BEFORE_CLOSING: Duration = Duration::from_millis(500);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Opens the node of a directory whose lock this process has taken.
-pub(super) async fn open(config: &Config, opener: Opener, lock: Lock) -> Result<LocalNode, OpenError> {
+pub(super) async fn open(
+    config: &Config,
+    role: Role,
+    opener: Opener,
+    lock: Lock,
+) -> Result<LocalNode, OpenError> {
     lock.change_record(|record| {
         record.is_starting = true;
         if !opener.is_command() {
-            record.is_on_demand = config.is_on_demand;
+            record.is_on_demand = role == Role::Server;
         }
     });
     let (directory, lock) = (lock.directory.clone(), Arc::new(Mutex::new(Some(lock))));
     upload::remove_all(directory.path());
-    // I34: the handle of a Rust program is its node, so only the server can stop being the program.
-    let handover = match (opener.is_command(), config.is_on_demand, config.declares()) {
-        (true, ..) | (false, true, false) => Handover::Always,
-        (false, true, true) => Handover::ToDeclared(directory.path().to_owned()),
-        (false, false, _) => Handover::Never,
-    };
+    let handover = handover(config, role, opener);
     let config = config.clone().interface(Guests(Arc::clone(&lock), handover));
     let opened = concord_node::open(config).await;
     if let Some(unused) = lock.lock().take() {
@@ -63,6 +63,21 @@ pub(super) async fn open(config: &Config, opener: Opener, lock: Lock) -> Result<
         }
         _ => error,
     })
+}
+
+/// Returns to whom this owner hands its directory over.
+fn handover(config: &Config, role: Role, opener: Opener) -> Handover {
+    if opener.is_command() {
+        return Handover::Always;
+    }
+    // I34: the handle of an application is its node, so only the server can stop being the program.
+    if role != Role::Server {
+        return Handover::Never;
+    }
+    if config.declares() {
+        return Handover::ToDeclared(config.data_dir.clone());
+    }
+    Handover::Always
 }
 
 /// Waits until a node has stopped for good.

@@ -107,7 +107,7 @@ rows! {
     "backup.interval": duration => (node.backup.interval),
         "the leader creates a backup when the newest one is this old";
     "backup.keep_count": count => (node.backup.keep_count),
-        "after each scheduled backup, keep only this many of the newest complete backups; with `backup.keep_days`, a backup stays only if it is within both limits";
+        "after each new backup, keep only this many of the newest complete backups; with `backup.keep_days`, a backup stays only if it is within both limits";
     "backup.keep_days": integer => (node.backup.keep_days),
         "number of days to keep backups; the newest complete backup is always kept";
     "backup.continuous": boolean => (node.backup.continuous),

@@ -38,44 +38,69 @@ struct Bucket {
 
 impl BackupNeeds {
     pub(super) fn of(backup: &BackupConfig, key_id: Option<String>, data_dir: &Path) -> Self {
+        // This pattern has no `..`, so a new setting does not compile until it is recorded.
+        let BackupConfig {
+            dir,
+            s3,
+            interval,
+            keep_count,
+            keep_days,
+            continuous,
+            archive_keep,
+            archive_interval,
+            archive_check_interval,
+            archive_bytes_max,
+            encryption_key_file,
+            // The key is a secret. `key_id` stands for it.
+            encryption_key: _,
+        } = backup;
         Self {
-            dir: backup.dir.as_ref().map(|dir| Folder::of(dir, data_dir)),
-            bucket: backup.s3.as_ref().map(Bucket::of),
+            dir: dir.as_ref().map(|dir| Folder::of(dir, data_dir)),
+            bucket: s3.as_ref().map(Bucket::of),
             key_id,
-            key_file: backup
-                .encryption_key_file
-                .as_ref()
-                .map(|file| text_of(&absolute(file))),
-            continuous: backup.continuous,
-            interval_ms: backup.interval.map(millis),
-            keep_count: backup.keep_count,
-            keep_days: backup.keep_days,
-            archive_keep_ms: backup.archive_keep.map(millis),
-            archive_interval_ms: backup.archive_interval.map(millis),
-            archive_check_interval_ms: backup.archive_check_interval.map(millis),
-            archive_bytes_max: backup.archive_bytes_max,
+            key_file: encryption_key_file.as_ref().map(|file| text_of(&absolute(file))),
+            continuous: *continuous,
+            interval_ms: interval.map(millis),
+            keep_count: *keep_count,
+            keep_days: *keep_days,
+            archive_keep_ms: archive_keep.map(millis),
+            archive_interval_ms: archive_interval.map(millis),
+            archive_check_interval_ms: archive_check_interval.map(millis),
+            archive_bytes_max: *archive_bytes_max,
         }
     }
 
     /// Keeps the settings of the program that a guest lacks, because it could not reach their location or key.
     pub(super) fn continue_from(&mut self, program: &Self) {
-        self.continuous |= program.continuous;
-        self.interval_ms = self.interval_ms.or(program.interval_ms);
-        self.keep_count = self.keep_count.or(program.keep_count);
-        self.keep_days = self.keep_days.or(program.keep_days);
-        self.archive_keep_ms = self.archive_keep_ms.or(program.archive_keep_ms);
-        self.archive_interval_ms = self.archive_interval_ms.or(program.archive_interval_ms);
-        self.archive_check_interval_ms = self
-            .archive_check_interval_ms
-            .or(program.archive_check_interval_ms);
-        self.archive_bytes_max = self.archive_bytes_max.or(program.archive_bytes_max);
+        let Self {
+            dir,
+            bucket,
+            key_id,
+            key_file,
+            continuous,
+            interval_ms,
+            keep_count,
+            keep_days,
+            archive_keep_ms,
+            archive_interval_ms,
+            archive_check_interval_ms,
+            archive_bytes_max,
+        } = program.clone();
+        self.continuous |= continuous;
+        self.interval_ms = self.interval_ms.or(interval_ms);
+        self.keep_count = self.keep_count.or(keep_count);
+        self.keep_days = self.keep_days.or(keep_days);
+        self.archive_keep_ms = self.archive_keep_ms.or(archive_keep_ms);
+        self.archive_interval_ms = self.archive_interval_ms.or(archive_interval_ms);
+        self.archive_check_interval_ms = self.archive_check_interval_ms.or(archive_check_interval_ms);
+        self.archive_bytes_max = self.archive_bytes_max.or(archive_bytes_max);
         if self.dir.is_none() && self.bucket.is_none() {
-            self.dir.clone_from(&program.dir);
-            self.bucket.clone_from(&program.bucket);
+            self.dir = dir;
+            self.bucket = bucket;
         }
         if self.key_id.is_none() {
-            self.key_id.clone_from(&program.key_id);
-            self.key_file.clone_from(&program.key_file);
+            self.key_id = key_id;
+            self.key_file = key_file;
         }
     }
 
@@ -119,17 +144,23 @@ impl BackupNeeds {
             backup.encryption_key = keys.encryption_key;
         }
         let length = |millis: Option<u64>| millis.map(Duration::from_millis);
-        backup.continuous |= self.continuous;
-        backup.interval = backup.interval.or(length(self.interval_ms));
-        backup.keep_count = backup.keep_count.or(self.keep_count);
-        backup.keep_days = backup.keep_days.or(self.keep_days);
-        backup.archive_keep = backup.archive_keep.or(length(self.archive_keep_ms));
-        backup.archive_interval = backup.archive_interval.or(length(self.archive_interval_ms));
-        backup.archive_check_interval = backup
-            .archive_check_interval
-            .or(length(self.archive_check_interval_ms));
-        backup.archive_bytes_max = backup.archive_bytes_max.or(self.archive_bytes_max);
-        Ok(backup)
+        // This names each field, so a new setting does not compile until it is continued.
+        Ok(BackupConfig {
+            dir: backup.dir,
+            s3: backup.s3,
+            interval: backup.interval.or(length(self.interval_ms)),
+            keep_count: backup.keep_count.or(self.keep_count),
+            keep_days: backup.keep_days.or(self.keep_days),
+            continuous: backup.continuous || self.continuous,
+            archive_keep: backup.archive_keep.or(length(self.archive_keep_ms)),
+            archive_interval: backup.archive_interval.or(length(self.archive_interval_ms)),
+            archive_check_interval: backup
+                .archive_check_interval
+                .or(length(self.archive_check_interval_ms)),
+            archive_bytes_max: backup.archive_bytes_max.or(self.archive_bytes_max),
+            encryption_key_file: backup.encryption_key_file,
+            encryption_key: backup.encryption_key,
+        })
     }
 
     /// Returns the settings whose first key is that of the program.

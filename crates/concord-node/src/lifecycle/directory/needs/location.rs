@@ -1,10 +1,9 @@
 //! The folders and the bucket that settings name outside their data directory, and to which directory they belong.
 
 use std::fmt;
-use std::path::{Component, Path, PathBuf};
+use std::path::Path;
 
 use super::{Folder, Needs};
-use crate::os;
 
 /// A location outside the data directory.
 #[derive(Clone, Copy, Debug)]
@@ -33,28 +32,6 @@ impl fmt::Display for Location<'_> {
     }
 }
 
-impl Folder {
-    /// Returns whether two paths mean one folder, which need not exist yet.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
-        (self.inode.is_some() && self.inode == other.inode)
-            || self.without_parents() == other.without_parents()
-    }
-
-    fn without_parents(&self) -> PathBuf {
-        let mut path = PathBuf::new();
-        for part in Path::new(&self.path).components() {
-            if part != Component::ParentDir || !path.pop() {
-                path.push(part);
-            }
-        }
-        path
-    }
-
-    fn is_outside(&self) -> bool {
-        Path::new(&self.path).is_absolute()
-    }
-}
-
 impl Needs {
     pub(in crate::lifecycle::directory) fn locations(&self) -> impl Iterator<Item = Location<'_>> {
         let folders = self.folders().filter(|(_, folder)| folder.is_outside());
@@ -76,8 +53,8 @@ impl Needs {
 
     /// Looks again for the folders that did not exist at the start.
     pub(in crate::lifecycle::directory) fn find_folders(&mut self) {
-        for folder in self.outside_folders().filter(|folder| folder.inode.is_none()) {
-            folder.inode = os::inode_of(Path::new(&folder.path));
+        for folder in self.outside_folders().filter(|folder| !folder.exists()) {
+            *folder = folder.present();
         }
     }
 
@@ -98,8 +75,29 @@ impl Needs {
     /// Takes the folders as an earlier owner has seen them. This process may see other ones at their paths.
     pub(in crate::lifecycle::directory) fn keep_folders(&mut self, earlier: &Self) {
         for folder in self.outside_folders() {
-            let seen = earlier.folders().find(|(_, seen)| seen.path == folder.path);
-            folder.inode = seen.and_then(|(_, seen)| seen.inode).or(folder.inode);
+            if let Some(seen) = earlier.seen_at(&folder.path) {
+                folder.clone_from(seen);
+            }
+        }
+    }
+
+    /// Returns the folder that existed at this path when these settings were recorded.
+    pub(in crate::lifecycle::directory) fn seen_at(&self, path: &str) -> Option<&Folder> {
+        let mut folders = self.folders().map(|(_, folder)| folder);
+        folders.find(|folder| folder.path == path && folder.exists())
+    }
+
+    /// Returns the folder of the backups, if it is outside the data directory.
+    pub(in crate::lifecycle::directory) fn backup_folder(&mut self) -> Option<&mut Folder> {
+        self.backup.dir.as_mut().filter(|folder| folder.is_outside())
+    }
+
+    /// Does what [`Needs::keep_folders`] does, for the folder of the backups alone.
+    pub(in crate::lifecycle::directory) fn keep_backup_folder(&mut self, earlier: &Self) {
+        if let Some(folder) = self.backup_folder()
+            && let Some(seen) = earlier.seen_at(&folder.path)
+        {
+            folder.clone_from(seen);
         }
     }
 
@@ -107,7 +105,11 @@ impl Needs {
     pub(in crate::lifecycle::directory) fn move_to(&mut self, data_dir: &Path) {
         self.data_dir = Folder::at(data_dir);
         for folder in self.outside_folders() {
-            *folder = Folder::at(Path::new(&folder.path));
+            let found = folder.present();
+            // A missing folder stays recorded, so that no server creates it again.
+            if found.exists() {
+                *folder = found;
+            }
         }
     }
 }

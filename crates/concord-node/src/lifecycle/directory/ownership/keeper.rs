@@ -17,12 +17,13 @@ use super::advance_clock;
 use crate::configuration::config::Config;
 use crate::lifecycle::compose::start_rules::has_writes;
 use crate::lifecycle::directory::applied::Applied;
+use crate::lifecycle::directory::backup_folder::BackupFolder;
 use crate::lifecycle::directory::declared::{Declarations, GuestDeclaration, record_settings_file};
 use crate::lifecycle::directory::fence::Fence;
 use crate::lifecycle::directory::manifest::{self, Found, Manifest, Usage};
 use crate::lifecycle::directory::needs::{Needs, memory_of};
 use crate::lifecycle::directory::presence::{Finding, LOOK_INTERVAL, Presence};
-use crate::lifecycle::directory::{Opener, server};
+use crate::lifecycle::directory::{Opener, Role, server};
 use crate::lifecycle::local::{LocalNode, WeakNode};
 
 /// The thread compares the record with the store at every this many looks.
@@ -42,6 +43,7 @@ pub(super) struct Keeper {
     /// The memory of this process, if it is `concord serve`.
     server_memory_bytes: Option<u64>,
     pub(super) fence: Arc<Fence>,
+    pub(super) backup_folder: Option<Arc<BackupFolder>>,
     node: OnceLock<WeakNode>,
     /// `None` before the node runs, and after its end.
     kept: Mutex<Option<Kept>>,
@@ -61,13 +63,15 @@ struct Kept {
 
 impl Keeper {
     pub(super) fn new(config: &Config, listens: bool, runtime: Handle) -> Self {
+        let is_server = config.role() == Role::Server;
         Self {
             data_dir: manifest::absolute(&config.data_dir),
             is_command: config.standing.opener.is_command(),
             is_member: config.is_member(),
             listens,
-            server_memory_bytes: config.is_on_demand.then(|| memory_of(config)).flatten(),
-            fence: Arc::new(Fence::new(config.is_on_demand)),
+            server_memory_bytes: is_server.then(|| memory_of(config)).flatten(),
+            fence: Arc::new(Fence::new(is_server)),
+            backup_folder: BackupFolder::of(config).map(Arc::new),
             node: OnceLock::new(),
             kept: Mutex::default(),
             runtime,
@@ -100,7 +104,7 @@ impl Keeper {
         let mut record = written.clone().unwrap_or_default();
         record.has_remote_holders |= self.listens || (written.is_none() && self.is_command);
         let own = Needs::of(config, node.service().backups().key_id());
-        let applied = Applied::new(config, Some(own.clone()));
+        let applied = Applied::new(config, Some(own.clone()), self.backup_folder.clone());
         if !self.is_command {
             record.program = Some(self.program_with(own, config, &found));
             record.is_running = true;
@@ -112,10 +116,10 @@ impl Keeper {
             record,
             written,
             has_warned: false,
-            has_old_socket: !config.is_on_demand && server::has_invisible_clients(&self.data_dir),
+            has_old_socket: config.role() != Role::Server && server::has_invisible_clients(&self.data_dir),
         });
         self.refresh(kept, Some(node.service().node()));
-        for problem in applied.problems().into_iter().flatten() {
+        for problem in applied.problems(None).into_iter().flatten() {
             tracing::warn!("{}: {}", problem.message, problem.advice);
         }
         applied.show_to(node);
@@ -165,9 +169,24 @@ impl Keeper {
         record.is_used = program.is_of_script() && (record.is_used || has_writes(&node.published().view));
         // A store with a higher limit has outgrown the server that has created it, which must not load it any more.
         let is_outgrown = |bytes| store.data_bytes > MemoryPlan::of(bytes).stores_bytes;
-        if program.is_on_demand && program.memory_bytes.is_some_and(is_outgrown) {
+        if program.role() == Role::Server && program.memory_bytes.is_some_and(is_outgrown) {
             program.memory_bytes = program.memory_bytes.max(self.server_memory_bytes);
         }
+    }
+
+    fn follow_folders(&self, program: &mut Needs) {
+        // The record of a copy keeps the folders of its original.
+        if !program.here(&self.data_dir).is_original {
+            return;
+        }
+        // A server records the folder of its backups, and not whatever it finds at that path.
+        if let Some(known) = self.backup_folder.as_deref().map(BackupFolder::known)
+            && let Some(recorded) = program.backup_folder()
+            && recorded.path == known.path
+        {
+            *recorded = known;
+        }
+        program.find_folders();
     }
 
     /// Writes the record if it has changed. Blocks.
@@ -175,13 +194,8 @@ impl Keeper {
         if let Some(node) = node {
             self.follow_store(kept, node);
         }
-        if let Some(needs) = kept
-            .record
-            .program
-            .as_mut()
-            .filter(|needs| needs.here(&self.data_dir).is_original)
-        {
-            needs.find_folders();
+        if let Some(program) = &mut kept.record.program {
+            self.follow_folders(program);
         }
         if kept.written.as_ref() == Some(&kept.record) {
             return;

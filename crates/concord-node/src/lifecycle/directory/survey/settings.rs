@@ -14,11 +14,11 @@ use concord_raft::os::OsDisk;
 use super::Survey;
 use crate::backups::location;
 use crate::configuration::config::{AuditConfig, AuthMode, BackupConfig, Config};
-use crate::lifecycle::directory::Opener;
 use crate::lifecycle::directory::copy::has_live_original;
 use crate::lifecycle::directory::declared::has_file;
 use crate::lifecycle::directory::manifest::Found;
 use crate::lifecycle::directory::needs::{ARCHIVE_FOLDER, AuditNeeds, Needs};
+use crate::lifecycle::directory::{Opener, Role};
 
 /// How a refusal continues if only a folder shows what the program needs.
 const UNRECORDED: &str = "and its last program has recorded no settings: start the program with this release";
@@ -51,58 +51,67 @@ impl<'a> Secrets<'a> {
 impl Survey {
     /// Sets the settings of the node. `own` are those with which the process has come.
     pub(super) fn choose_settings(&mut self, own: &Config) {
-        let (opener, secrets) = (self.facts.opener, Secrets::of(own));
-        // A stand-in that creates the store has nobody to stand in for.
-        let creates = opener == Opener::Command && own.stands_in && !self.has_store;
-        let acts_as = match opener {
-            _ if own.is_on_demand && own.is_of_file() => self.as_server(&secrets),
-            Opener::Program => self.as_program(own, &secrets),
-            _ if creates => self.as_program(own, &secrets),
-            Opener::Guest => self.as_guest(own, &secrets),
-            Opener::Command
-            | Opener::Read { .. }
-            | Opener::ReadPast { .. }
-            | Opener::Backup { .. }
-            | Opener::Follow
-            | Opener::Inspect
-            | Opener::Health
-            | Opener::Browse => self.as_command(own, &secrets),
-        };
-        if own.is_on_demand && acts_as != Opener::Program {
-            // The other program may have an older release.
-            self.config.keeps_machine_version |= self.declared.other_program().is_some();
+        let role = self.facts.role;
+        let acts_as = self.continue_declarations(own);
+        // A server that stands in keeps the machine version, because the application may have an older release.
+        if role == Role::Server && acts_as != Opener::Program && self.declared.other_program().is_some() {
+            self.config.keeps_machine_version = true;
         }
-        // I35: only a setting or a program changes the limit, and only in a process that has this memory.
+        // I35: only a setting or an application changes the limit, and only in a process that has this memory.
         let stated_bytes = self.stated_memory(own);
+        let sets_limit = stated_bytes.is_some() || (role != Role::Server && acts_as == Opener::Program);
         self.config.memory_bytes = stated_bytes.or(self.config.memory_bytes);
+        // From here on, the settings also have what they continue. This field keeps whether the process itself declares.
+        self.config.is_declared = own.declares();
         let standing = &mut self.config.standing;
-        standing.keeps_capacity = stated_bytes.is_none() && (own.is_on_demand || acts_as != Opener::Program);
-        (standing.opener, standing.is_takeover) = (acts_as, opener == Opener::Guest);
-        (standing.is_surveyed, standing.has_own_declaration) = (true, own.declares());
+        standing.role = Some(role);
+        standing.opener = acts_as;
+        standing.keeps_capacity = !sets_limit;
+        // A guest that takes over may hold leases itself. The start looks for all other holders.
+        standing.counts_downtime = self.facts.opener != Opener::Guest;
         standing.settings_id = self.declared.file.as_ref().map(|file| file.id.clone());
+    }
+
+    /// Adds what the directory declares. Returns in whose name the node runs.
+    fn continue_declarations(&mut self, own: &Config) -> Opener {
+        let secrets = Secrets::of(own);
+        let opener = self.facts.opener;
+        match self.facts.role {
+            Role::Server if own.is_of_file() => self.as_server(&secrets),
+            // A stand-in that creates the store has no program to stand in for.
+            Role::StandIn if opener == Opener::Command && !self.has_store => self.as_program(own, &secrets),
+            Role::Application | Role::Server if opener == Opener::Program => self.as_program(own, &secrets),
+            Role::Application | Role::Server if opener == Opener::Guest => self.as_guest(own, &secrets),
+            Role::Application | Role::Server | Role::StandIn | Role::Command => {
+                self.as_command(own, &secrets)
+            }
+        }
     }
 
     /// Returns the memory that `concord.toml` states, if no other declaration comes first and this process has it.
     fn stated_memory(&self, own: &Config) -> Option<u64> {
-        let is_declared_program = own.declares() && !own.is_on_demand && !self.facts.opener.is_command();
-        let is_overruled = is_declared_program || (self.declared.has_declared_program() && !own.is_on_demand);
-        let stated = self
-            .declared
-            .file
-            .as_ref()?
-            .memory_bytes
-            .filter(|_| !is_overruled)?;
-        self.facts
-            .memory_bytes
-            .is_none_or(|own| own >= stated)
-            .then_some(stated)
+        let is_overruled = match self.facts.role {
+            Role::Server => false,
+            Role::Application => own.declares() || self.declared.has_declared_program(),
+            Role::StandIn | Role::Command => self.declared.has_declared_program(),
+        };
+        if is_overruled {
+            return None;
+        }
+        let stated = self.declared.file.as_ref()?.memory_bytes?;
+        if self.facts.memory_bytes.is_some_and(|own| own < stated) {
+            return None;
+        }
+        Some(stated)
     }
 
     fn as_program(&mut self, own: &Config, secrets: &Secrets<'_>) -> Opener {
-        if own.is_on_demand || own.is_of_file() {
+        if self.facts.role == Role::Server || own.is_of_file() {
             return Opener::Program;
         }
-        if let Some(needs) = self.continued_by_defaults().filter(|_| !own.declares()) {
+        if !own.declares()
+            && let Some(needs) = self.continued_by_defaults()
+        {
             self.follow_record(&needs, secrets);
             self.add_file(secrets);
             return Opener::Guest;
@@ -117,7 +126,7 @@ impl Survey {
         let is_in_force = |needs: &&Needs| {
             // Deleting the file ends the declaration of the server. A copy begins without the locations of its original.
             let is_of_original = has_live_original(needs, data_dir) && needs.locations().next().is_some();
-            needs.declares() && (!needs.is_on_demand || has_file(data_dir)) && !is_of_original
+            needs.declares() && (needs.role() != Role::Server || has_file(data_dir)) && !is_of_original
         };
         self.declared.first().filter(is_in_force).or(of_file).cloned()
     }
@@ -136,7 +145,11 @@ impl Survey {
     fn as_guest(&mut self, own: &Config, secrets: &Secrets<'_>) -> Opener {
         match self.declared.first().cloned() {
             // Its declaration has waited for an owner that could not hand over.
-            Some(_) if own.declares() && !own.is_on_demand && !self.declared.has_declared_program() => {
+            Some(_)
+                if own.declares()
+                    && self.facts.role != Role::Server
+                    && !self.declared.has_declared_program() =>
+            {
                 self.add_file(secrets);
             }
             Some(needs) => {
@@ -155,7 +168,6 @@ impl Survey {
         let mut config = Config::at(&self.config.data_dir).shared();
         config.request_timeout = own.request_timeout;
         config.own_thread = own.own_thread;
-        config.is_on_demand = own.is_on_demand;
         config.memory_bytes = own.memory_bytes;
         config.temporary.clone_from(&own.temporary);
         config.settings_file.clone_from(&own.settings_file);

@@ -4,33 +4,49 @@ use std::path::Path;
 use std::{fs, io};
 
 use crate::lifecycle::directory::needs::Needs;
-use crate::lifecycle::directory::{Opener, manifest};
+use crate::lifecycle::directory::{Opener, Role, manifest};
 use crate::os;
 
 const ROOT: u32 = 0;
 
 /// Returns the user whose directory this process would spoil as its owner.
-pub(super) fn other_user(
-    opener: Opener,
-    is_on_demand: bool,
-    needs: Option<&Needs>,
-    root: &Path,
-) -> Option<u32> {
-    let (user, identity) = (os::user()?, root.join("identity"));
+pub(super) fn other_user(role: Role, opener: Opener, needs: Option<&Needs>, root: &Path) -> Option<u32> {
+    let user = os::user()?;
+    let identity = root.join("identity");
     let Some(store_user) = os::user_of(&identity) else {
-        // I35: whoever happens to be first must not take an empty directory from its owner.
-        let owner = os::user_of(root).filter(|owner| is_on_demand && ![ROOT, user].contains(owner))?;
-        return (user_of_new_file(root) != Some(owner)).then_some(owner);
+        return other_user_of_empty(role, user, root);
     };
     if os::check_writable(&identity).is_err_and(|it| it.kind() == io::ErrorKind::PermissionDenied) {
         return Some(store_user);
     }
-    // On a mount that forces an owner, the files of every user have that one.
-    let is_forced = needs.is_some_and(|needs| needs.user == Some(user) && needs.files_user != needs.user);
-    // A platform may give each start of a program another user, with the same group.
-    let may_change = opener == Opener::Program && !is_on_demand && user != ROOT;
-    let last_user = needs.map_or(Some(store_user), |_| os::user_of(&root.join(manifest::NAME)));
-    last_user.filter(|last| *last != user && !is_forced && !may_change)
+    // On a mount that forces an owner, the files of every user have that one. So the recorded user may continue.
+    if needs.is_some_and(|needs| needs.user == Some(user) && needs.files_user != needs.user) {
+        return None;
+    }
+    // A platform may give each start of an application another user with the same group. So any user but root may start it.
+    if role == Role::Application && opener == Opener::Program && user != ROOT {
+        return None;
+    }
+    let last_user = match needs {
+        Some(_) => os::user_of(&root.join(manifest::NAME))?,
+        None => store_user,
+    };
+    (last_user != user).then_some(last_user)
+}
+
+/// I35: any client may start the server, so that must not take a directory without a store from its owner.
+fn other_user_of_empty(role: Role, user: u32, root: &Path) -> Option<u32> {
+    if role != Role::Server {
+        return None;
+    }
+    let owner = os::user_of(root)?;
+    if owner == ROOT || owner == user {
+        return None;
+    }
+    if user_of_new_file(root) == Some(owner) {
+        return None;
+    }
+    Some(owner)
 }
 
 /// Only a new file shows whether a mount forces an owner.

@@ -1,9 +1,49 @@
 //! Chooses whether a process owns a directory or only reads it, and says what the user of a reader must know.
 
 use super::Survey;
-use crate::lifecycle::directory::{Opener, Refusal, Time};
+use crate::lifecycle::directory::declared::has_file;
+use crate::lifecycle::directory::{Opener, Refusal, Role, Time, server};
 
 impl Survey {
+    /// Returns whether this command is a client of `concord serve`, and so never runs the node itself (ADR 143).
+    pub fn needs_server(&self) -> bool {
+        if !self.has_store {
+            return false;
+        }
+        let opener = self.facts.opener;
+        // A service has clients also in the directory of an application, and `health` speaks for them.
+        if opener == Opener::Health && server::is_service(&self.config.data_dir) {
+            return true;
+        }
+        if !self.is_served() {
+            return false;
+        }
+        // Any other command only reads, and must change no file.
+        matches!(opener, Opener::Command | Opener::Health | Opener::Browse) || self.is_audited()
+    }
+
+    /// Returns whether `concord serve` is the program of the directory.
+    fn is_served(&self) -> bool {
+        if self.member_by().is_some() {
+            return false;
+        }
+        // A program without `shared` that follows `concord.toml` has the role of the server in the record. It stays the
+        // program for commands, because a server would keep it from starting.
+        if self.blocks_program() {
+            return false;
+        }
+        match self.recorded_role() {
+            Some(role) => role == Role::Server,
+            // A restored directory without `concord.toml` may be meant for `concord start`, which a server would block.
+            None => has_file(&self.config.data_dir),
+        }
+    }
+
+    /// Makes this command only read, because the server that it needs does not start.
+    pub fn read_without_server(&mut self, cause: &str) {
+        self.facts.conflict = Some(format!("its server does not start ({cause})"));
+    }
+
     /// Returns the state that this process reads while the directory has no owner. `None`: it becomes the owner.
     ///
     /// # Errors

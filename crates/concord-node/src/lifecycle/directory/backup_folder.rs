@@ -1,0 +1,249 @@
+//! Keeps the backups of `concord serve` in the folder that the operator has given them (I34, ADR 144).
+//!
+//! Any client starts the server, also while the disk of the backups is not mounted, or in a container without it. The server
+//! then serves, but uses no file at that path. It continues when the folder is back, or when an operator accepts a new one.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use concord_raft::os::OsDisk;
+use concord_raft::ports::{Disk, DiskFile, DiskLock, OpenMode};
+use parking_lot::Mutex;
+
+use super::Role;
+use super::declared::{OfFile, has_file};
+use super::manifest::{Found, absolute, root_of};
+use super::needs::{ARCHIVE_FOLDER, Folder};
+use crate::configuration::config::Config;
+use crate::lifecycle::local::directory_facts::Problem;
+use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
+use crate::os;
+
+const ROOT: u32 = 0;
+const REMEDY: &str = "mount its disk, also in each container. If the backups are lost or have moved, create the folder, and \
+                      run `concord accept-move` on the data directory";
+
+/// The folder `backup.dir` of a server, outside its data directory.
+#[derive(Debug)]
+pub(super) struct BackupFolder {
+    data_dir: PathBuf,
+    /// The folder as it was last used.
+    known: Mutex<Folder>,
+}
+
+impl BackupFolder {
+    /// Returns `None` for any other process, because an operator starts that. Blocks.
+    pub(super) fn of(config: &Config) -> Option<Self> {
+        if config.role() != Role::Server {
+            return None;
+        }
+        let data_dir = absolute(&config.data_dir);
+        let found = Folder::of(config.backup.dir.as_ref()?, &data_dir);
+        if !found.is_outside() {
+            return None;
+        }
+        let record = Found::read(&root_of(&data_dir));
+        let file = OfFile::stored(&data_dir).map(|file| file.settings);
+        let mut earlier = record.needs().into_iter().chain(&file);
+        let recorded = earlier.find_map(|needs| needs.seen_at(&found.path)).cloned();
+        let folder = Self {
+            data_dir,
+            known: Mutex::new(recorded.unwrap_or(found)),
+        };
+        // This adopts a folder that an operator has accepted since the last start. `problem` reports a failure.
+        drop(folder.check());
+        Some(folder)
+    }
+
+    /// Returns the folder to record.
+    pub(super) fn known(&self) -> Folder {
+        self.known.lock().clone()
+    }
+
+    /// Checks that the path leads to the folder of the backups. Blocks.
+    fn check(&self) -> Result<(), String> {
+        let known = self.known();
+        let found = known.present();
+        if self.continues(&known, &found) {
+            *self.known.lock() = found;
+            return Ok(());
+        }
+        let state = match found.exists() {
+            true => "is another folder than before",
+            false => "is missing",
+        };
+        Err(format!("backup.dir ({}) {state}", known.path))
+    }
+
+    fn continues(&self, known: &Folder, found: &Folder) -> bool {
+        // A folder that has never existed has held no backups, so the server may create it.
+        if !known.exists() {
+            return true;
+        }
+        if !found.exists() {
+            return false;
+        }
+        if known.is_identical(found) {
+            return true;
+        }
+        // On a file system such as FUSE, only its content shows the folder. A local one may have old backups under a mount.
+        if !found.has_lasting_identity() && has_backups(Path::new(&found.path)) {
+            return true;
+        }
+        let file = OfFile::stored(&self.data_dir);
+        let accepted = file.as_ref().and_then(|file| file.settings.seen_at(&found.path));
+        accepted.is_some_and(|accepted| accepted.is_identical(found))
+    }
+
+    /// Returns what is wrong with the folder. Blocks.
+    pub(super) fn problem(&self) -> Option<Problem> {
+        if let Err(state) = self.check() {
+            return Some(Problem {
+                lacks_safeguard: true,
+                message: format!("{state}, so the server makes no backups"),
+                advice: REMEDY.to_owned(),
+            });
+        }
+        let known = self.known();
+        if !known.exists() {
+            return None;
+        }
+        let path = Path::new(&known.path);
+        if let Err(error) = os::check_writable(path) {
+            return Some(Problem {
+                lacks_safeguard: true,
+                message: format!("the server cannot write backup.dir ({}): {error}", known.path),
+                advice: "give the folder and its files to the user of the data directory".to_owned(),
+            });
+        }
+        // A restore by root below a folder of root leaves this state. It only warns, because a container can have it too.
+        let user = os::user_of(path)?;
+        (os::user() == Some(ROOT) && user != ROOT).then(|| Problem {
+            lacks_safeguard: false,
+            message: format!(
+                "the store belongs to root, but backup.dir ({}) to uid {user}",
+                known.path
+            ),
+            advice: format!(
+                "if the clients run as that user, stop the server, and run `chown -R {user}` on both"
+            ),
+        })
+    }
+}
+
+/// Returns whether a node has written a backup or an archive there. A file from `backup create --to` does not count.
+fn has_backups(folder: &Path) -> bool {
+    let is_generated = |name: &String| name.contains("Z-r") && name.ends_with(".backup");
+    let names = OsDisk.list(folder).unwrap_or_default();
+    names
+        .iter()
+        .any(|name| is_generated(name) || name.starts_with(ARCHIVE_FOLDER))
+}
+
+/// Records that the folder which is now at `backup.dir` takes the place of the former one. A running server follows by
+/// itself. Returns its path, or `None` if it is the recorded folder. Blocks.
+///
+/// # Errors
+///
+/// If the folder is missing, or the error of the disk.
+pub fn accept_backup_folder(data_dir: &Path) -> Result<Option<String>, OpenError> {
+    let error = |kind, reason| OpenError::Shared {
+        directory: absolute(data_dir),
+        kind,
+        reason,
+    };
+    if !has_file(data_dir) {
+        return Ok(None);
+    }
+    let Some(mut file) = OfFile::stored(data_dir) else {
+        return Ok(None);
+    };
+    if let Some(program) = Found::read(&root_of(data_dir)).needs() {
+        file.settings.keep_backup_folder(program);
+    }
+    let Some(recorded) = file.settings.backup_folder() else {
+        return Ok(None);
+    };
+    let found = recorded.present();
+    let path = found.path.clone();
+    if !recorded.exists() || recorded.is_identical(&found) {
+        return Ok(None);
+    }
+    if !found.exists() {
+        let reason =
+            format!("backup.dir ({path}) is missing: mount or create that folder, and repeat this command");
+        return Err(error(OpenErrorKind::Refused, reason));
+    }
+    *recorded = found;
+    let failed = |cause| {
+        error(
+            OpenErrorKind::StorageFailed,
+            format!("cannot record the folder: {cause}"),
+        )
+    };
+    file.amend(data_dir).map_err(failed)?;
+    Ok(Some(path))
+}
+
+/// The disk of the backups. It refuses all paths while the folder is another one.
+#[derive(Debug)]
+pub(super) struct CheckedDisk {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) folder: Arc<BackupFolder>,
+}
+
+impl CheckedDisk {
+    fn checked(&self) -> io::Result<&dyn Disk> {
+        match self.folder.check() {
+            Ok(()) => Ok(&*self.disk),
+            Err(state) => Err(io::Error::other(format!("{state}: {REMEDY}"))),
+        }
+    }
+}
+
+impl Disk for CheckedDisk {
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.checked()?.create_dir_all(path)
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        self.checked()?.list(path)
+    }
+
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
+        self.checked()?.open(path, mode)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.checked()?.exists(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.checked()?.rename(from, to)
+    }
+
+    fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.checked()?.rename_new(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.checked()?.remove(path)
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.checked()?.sync_dir(path)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
+        self.checked()?.lock(path)
+    }
+
+    fn free_bytes(&self, path: &Path) -> Option<u64> {
+        self.disk.free_bytes(path)
+    }
+
+    fn drop_cached(&self, path: &Path) {
+        self.disk.drop_cached(path);
+    }
+}
