@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use concord_core::view::ReadView;
+use concord_core::view::{ReadView, StoreSize};
 use concord_core::{Command, Revision, Store};
 use concord_raft::node::{DiskSpace, Node};
 use tokio::time::{Instant, sleep, timeout};
@@ -30,6 +30,12 @@ const SPARE_PART: u64 = 16;
 const LOOK: Duration = Duration::from_millis(25);
 /// How long a measurement of the disk is used.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
+
+/// Returns the space that the log and the snapshots of a store of this size need.
+pub(crate) const fn needed_bytes(size: &StoreSize) -> u64 {
+    let state_bytes = size.data_bytes.saturating_add(size.history_bytes);
+    state_bytes.saturating_mul(STATES).saturating_add(BASE_BYTES)
+}
 
 /// Returns the limit for data and history on this disk. The history may exceed it by an eighth, as with memory.
 fn limit_bytes(space: DiskSpace, data_bytes: u64, is_full: bool) -> u64 {

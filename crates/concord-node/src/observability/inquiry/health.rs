@@ -257,6 +257,8 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         leader: status.leader,
         voters_wanted: status.voters_wanted,
         store: size.limit_bytes.map(|limit| (size.data_bytes, limit)),
+        disk_needed_bytes: crate::requests::short_disk::needed_bytes(&size),
+        log_bytes: service.node().log_files_bytes(),
         indexes: Store::has_data(&state.view).then(|| state.view.indexes().collect()),
         names_indexes,
         members: Vec::new(),

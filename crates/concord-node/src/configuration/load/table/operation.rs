@@ -30,14 +30,14 @@ rows! {
         "longest random pause between two attempts to elect a leader, and the leader lease; if the leader's machine or network fails, writes wait slightly longer than this";
 
     "log.segment_bytes": bytes => (node.log.segment_bytes),
-        "size at which the Raft log begins a new segment file";
+        "size at which the Raft log begins a new segment file; unless it is set, a segment has an eighth of the state, from 1 MiB up to the default";
 
     "snapshot.after_entries": integer => (node.snapshot.after_entries),
         "take a snapshot after this many new log entries; the number grows if the last snapshot is larger than `snapshot.after_bytes`";
     "snapshot.after_bytes": bytes => (node.snapshot.after_bytes),
-        "take a snapshot when the new log entries reach this size, or the size of the last snapshot if that is larger";
+        "take a snapshot when the new log entries reach this size, or the size of the last snapshot if that is larger; unless it is set, the size of the state applies, from 8 MiB up to the default";
     "snapshot.log_entries_kept": integer => (node.snapshot.log_entries_kept),
-        "log entries to keep after a snapshot, for nodes that were briefly unavailable";
+        "log entries to keep after a snapshot, for nodes that were briefly unavailable; unless this or `snapshot.log_bytes_kept` is set, a member keeps at most the size of its snapshot for them, and a node without peers nothing";
     "snapshot.log_bytes_kept": bytes => (node.snapshot.log_bytes_kept),
         "size limit of the log entries that are kept after a snapshot; the log may exceed it by one segment, and by twice the snapshot while a follower catches up";
 

@@ -43,6 +43,10 @@ pub(super) struct Cluster {
     pub(super) voters_wanted: Option<u8>,
     /// The size of the data, and its limit.
     pub(super) store: Option<(u64, u64)>,
+    /// The space that the log and the snapshots of each member need.
+    pub(super) disk_needed_bytes: u64,
+    /// The size of the log's files on the node that asks. The other members have about the same entries.
+    pub(super) log_bytes: u64,
     pub(super) members: Vec<(MemberStatus, Result<Vitals, InquiryError>)>,
     pub(super) trials: Vec<(MemberStatus, Result<Trials, InquiryError>)>,
     /// `None`: the node that asks has no data at present.

@@ -10,8 +10,6 @@ use super::checks::{Check, Cluster};
 /// The share of the memory, or of the limit of the store, above which a warning is due.
 const WARNING_PERCENT: u64 = 80;
 const MEMORY_DEGRADED_PERCENT: u64 = 90;
-/// The free space that a disk should have in addition to two snapshots.
-const DISK_RESERVE_BYTES: u64 = 500_000_000;
 /// With less free space, a disk counts as full, also if the log has not needed its next segment yet.
 const DISK_FREE_BYTES_MIN: u64 = 4 << 20;
 /// How many failed indexes get a finding of their own.
@@ -73,10 +71,8 @@ impl Cluster {
         let advice =
             "free space on the disk of its data directory, or enlarge it; never delete files of the node";
         for (member, vitals) in self.answered() {
-            let needed = vitals
-                .snapshot_bytes
-                .saturating_mul(2)
-                .saturating_add(DISK_RESERVE_BYTES);
+            let used = vitals.snapshot_bytes.saturating_add(self.log_bytes);
+            let needed = self.disk_needed_bytes.saturating_sub(used);
             if vitals.is_disk_full
                 || vitals
                     .disk_free_bytes
@@ -84,7 +80,11 @@ impl Cluster {
             {
                 check.add_of(member, Degraded, "has a full disk", advice);
             } else if let Some(free) = vitals.disk_free_bytes.filter(|free| *free < needed) {
-                let message = format!("has {} free, and should have {}", size(free), size(needed));
+                let message = format!(
+                    "has {} free, and should have {}: the history gives way before a write is refused",
+                    size(free),
+                    size(needed)
+                );
                 check.add_of(member, Warning, &message, advice);
             } else if vitals.disk_free_bytes.is_none() {
                 let advice = "check that its data directory exists";

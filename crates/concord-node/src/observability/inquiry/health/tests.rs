@@ -56,6 +56,8 @@ fn healthy() -> Cluster {
         leader: Some(NodeId::new(1)),
         voters_wanted: Some(3),
         store: Some((80, 100)),
+        disk_needed_bytes: 500 << 20,
+        log_bytes: 100 << 20,
         members: (1..=4).map(member).collect(),
     }
 }
@@ -204,8 +206,15 @@ fn each_resource_of_a_node_has_its_threshold() {
         [("memory", Warning, 4)]
     );
     assert_eq!(
-        of_node(2, |node| node.snapshot_bytes = 400 << 20),
+        of_node(2, |node| node.disk_free_bytes = Some(399 << 20)),
         [("disk", Warning, 2)]
+    );
+    let with_snapshot =
+        |node: &mut Vitals| (node.disk_free_bytes, node.snapshot_bytes) = (Some(300 << 20), 100 << 20);
+    assert_eq!(of_node(2, with_snapshot), []);
+    assert_eq!(
+        of_node(2, |node| node.disk_free_bytes = Some(2 << 20)),
+        [("disk", Degraded, 2)]
     );
     assert_eq!(
         of_node(2, |node| node.is_disk_full = true),
