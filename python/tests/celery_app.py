@@ -1,5 +1,6 @@
 """The application of the tests with real workers. Its tasks leave their traces as files, which need no store."""
 
+import base64
 import json
 import os
 import signal
@@ -20,7 +21,8 @@ def create(uri, traces, backend=None, **settings):
             print(bool(task.request.delivery_info["redelivered"]), file=file)
 
     def task(function):
-        return app.task(function, name=function.__name__, bind=True, shared=False, lazy=False)
+        """A spawned child of a worker has a copy of the application, which gets only shared tasks."""
+        return app.task(function, name=function.__name__, bind=True, shared="SHOP" in os.environ, lazy=False)
 
     @task
     def echo(self, value):
@@ -55,6 +57,38 @@ def create(uri, traces, backend=None, **settings):
     def kill(self, name, whole_worker):
         trace(name, self)
         os.kill(0 if whole_worker else os.getpid(), signal.SIGKILL)
+
+    @task
+    def crash(self, name, neighbours):
+        """Kills its worker. The first three times, it waits for other tasks to run beside it."""
+        trace(name, self)
+        starts = len((traces / name).read_text().split())
+        deadline = time.monotonic() + (60 if starts < 4 else 0)
+        while time.monotonic() < deadline and len(list(traces.glob(f"running-{os.getpid()}-*"))) < neighbours:
+            time.sleep(0.02)
+        os.kill(0, signal.SIGKILL)
+
+    @task
+    def neighbour(self, name):
+        """The first three times, it runs until its worker is killed."""
+        trace(name, self)
+        (traces / f"running-{os.getpid()}-{name}").touch()
+        time.sleep(60 if len((traces / name).read_text().split()) < 4 else 0.3)
+        return name
+
+    @task
+    def noise(self, *arguments, retries=0):
+        """The last arguments are its name, and the size of a result that the store cannot compress much."""
+        *_, name, size = arguments
+        if self.request.retries < retries:
+            raise self.retry(countdown=0.1)
+        trace(name, self)
+        return base64.b64encode(os.urandom(size * 3 // 4)).decode()
+
+    @task
+    def flood(self):
+        while True:
+            app.signature("echo", [os.urandom(5000).hex()], queue="unread").delay()
 
     @task
     def reject(self, name, times):

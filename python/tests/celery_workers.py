@@ -33,6 +33,25 @@ def install_entry_points(folder):
     (info / "entry_points.txt").write_text("\n".join(lines))
 
 
+def set_limit(db, size):
+    finish(db._client.write("PUT", "/cluster/limit", {"limit_bytes": size}))
+
+
+def store_size(db):
+    return finish(db._client.read("/cluster/limit"))["data_bytes"]
+
+
+def fill_store(db):
+    """Makes the store full of other data, by far."""
+    set_limit(db, 1 << 30)
+    db.put("ballast", os.urandom(1 << 20))
+    set_limit(db, 1 << 20)
+
+
+def is_drained(db):
+    return all(queue.waiting + queue.running == 0 for queue in db.queues())
+
+
 def lasting_keys(db):
     """Returns the keys that have neither a TTL nor a lease."""
     records = finish(db._client.read("/kv?with_ttl&limit=10000"))["items"]

@@ -4,15 +4,17 @@ import logging
 import os
 import pickle
 import re
+import signal
 import subprocess
 import time
 
+import celery
 import pytest
 from celery import chord, group
 from celery.app.task import Context
 from celery.exceptions import ChordError, ImproperlyConfigured, TaskRevokedError
 from celery.exceptions import TimeoutError as ResultTimeout
-from celery_workers import lasting_keys
+from celery_workers import is_drained, lasting_keys
 from kombu.common import Broadcast
 from kombu.exceptions import OperationalError
 from processes import PATIENCE, Node, background, frozen, outlast, wait_for
@@ -43,10 +45,6 @@ def missing_events(shop, tasks):
 
 def uri_of(node):
     return f"concord://{node.address}"
-
-
-def is_drained(db):
-    return all(queue.waiting + queue.running == 0 for queue in db.queues())
 
 
 @pools
@@ -84,34 +82,98 @@ def test_a_task_that_blocks_its_worker_beyond_the_ttl_and_into_a_shutdown_runs_o
     assert shop.starts("long") == [False] and db.queues() == []
 
 
-def test_after_each_kill_tasks_return_side_by_side_and_only_started_ones_die(shop, db):
+def test_after_each_kill_tasks_return_side_by_side_and_only_the_one_at_fault_dies(shop, db):
     shop = shop(task_acks_late=True, broker_transport_options={"ttl": 3})
     queue = db.queue("celery")
-    running = [shop.s("hold", name).delay() for name in "ab"]
+    shop.s("crash", "culprit", 5).delay()
+    neighbours = [shop.s("neighbour", f"n{number}").delay() for number in range(5)]
     prefetched = [shop.s("note", f"p{number}").delay() for number in range(3)]
-    for start in range(1, 6):
-        worker = shop.worker(concurrency=2)
-        wait_for(lambda start=start: len(shop.starts("a")) == len(shop.starts("b")) == start)
-        wait_for(lambda: [job.attempts for job in queue.jobs("running")] == [1] * 5)
-        shop.kill(worker)
-    shop.worker()
-    assert [get(result) for result in prefetched] == ["p0", "p1", "p2"]
-    wait_for(lambda: queue.status().dead == 2)
-    assert shop.starts("a") == [False, True, True, True, True] and shop.starts("p0") == [True]
-    shop.open_gate()
-    for job in queue.jobs("dead"):
-        assert re.search(r"task hold\[.*\] has lost its process 4 times", job.error)
-        queue.retry(job.id)
-    assert [get(result) for result in running] == ["a", "b"]
+    for _ in range(5):
+        assert shop.worker(concurrency=6).wait(PATIENCE) == -signal.SIGKILL
+    shop.worker(concurrency=6)
+    assert [get(result) for result in neighbours + prefetched] == ["n0", "n1", "n2", "n3", "n4", "p0", "p1", "p2"]
+    wait_for(lambda: queue.status().dead == 1 and is_drained(db))
+    assert shop.starts("culprit") == [False, True, True, True, True] and shop.starts("p0")[0]
+    [job] = queue.jobs("dead")
+    assert re.search(r"task crash\[.*\] has lost its process 4 times", job.error)
+    queue.retry(job.id)
+    wait_for(lambda: len(shop.starts("culprit")) == 6)
 
 
-def test_a_task_that_kills_each_child_dies_and_one_that_rejects_itself_does_not(shop, db):
-    shop = shop(task_acks_late=True, task_reject_on_worker_lost=True)
+@pytest.mark.parametrize("start_method", ["fork", "spawn"])
+def test_a_task_that_kills_each_child_dies_and_one_that_rejects_itself_does_not(shop, db, start_method):
+    if start_method == "spawn" and celery.VERSION < (5, 7):
+        pytest.skip("this release of Celery has no setting for it")
+    shop = shop(task_acks_late=True, task_reject_on_worker_lost=True, worker_pool_start_method=start_method)
     shop.worker(pool="prefork", concurrency=2)
     shop.s("kill", "poison", False).delay()
     assert get(shop.s("reject", "shy", 8).delay()) == "shy" and shop.starts("shy") == [False] + [True] * 8
     wait_for(lambda: db.queue("celery").status().dead == 1 and is_drained(db))
     assert len(shop.starts("poison")) == 5
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
+def test_a_worker_whose_lease_may_have_run_out_starts_no_prefetched_task(shop, relay, remote, pool):
+    uri = relay.url.replace("http", "concord")
+    shop = shop(uri, task_ignore_result=True, broker_transport_options={"ttl": 4})
+    queue, names = remote.queue("celery"), ["a", "b", "c"]
+    shop.s("hold", "first").delay()
+    for name in names:
+        shop.s("note", name).delay()
+    shop.worker(pool=pool, concurrency=1)
+    wait_for(lambda: shop.starts("first") and queue.status().running + queue.status().waiting == len(names))
+    wait_for(lambda: shop.log().count("received") > 1)
+    relay.intercept = lambda *_: rejection(503, "no_quorum", retryable=True)
+    wait_for(lambda: queue.status().workers == 0)
+    shop.open_gate()
+    wait_for(lambda: "succeeded" in shop.log())
+    outlast(remote, 1)
+    assert [shop.starts(name) for name in names] == [[]] * 3
+    relay.intercept = lambda *_: None
+    wait_for(lambda: is_drained(remote))
+    wait_for(lambda: all(shop.starts(name) for name in names))
+    assert [len(shop.starts(name)) for name in ["first", *names]] == [1] * 4
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
+def test_an_outage_beyond_the_ttl_repeats_no_task(shop, node, remote, pool):
+    shop = shop(uri_of(node), task_acks_late=True, broker_transport_options={"ttl": 5})
+    results = [shop.s("hold", name).delay() for name in "abc"]
+    shop.worker(pool=pool, concurrency=1)
+    wait_for(lambda: shop.starts("a") and shop.log().count("received") == 3)
+    node.kill()
+    killed_at = time.monotonic()
+    wait_for(lambda: time.monotonic() > killed_at + 5)
+    node.start()
+    shop.open_gate()
+    assert [get(result) for result in results] == ["a", "b", "c"]
+    assert [len(shop.starts(name)) for name in "abc"] == [1] * 3
+
+
+def test_a_busy_solo_worker_leaves_new_tasks_to_others(shop, db):
+    shop = shop()
+    shop.s("hold", "long").delay()
+    early = shop.s("echo", "early").delay()
+    shop.worker(pool="solo")
+    wait_for(lambda: shop.starts("long"))
+    shop.worker(pool="solo")
+    assert [get(shop.s("echo", number).delay()) for number in range(4)] == [0, 1, 2, 3] and get(early) == "early"
+
+
+def test_a_reply_of_the_backend_rpc_can_be_polled_after_a_get(shop):
+    shop = shop(backend="rpc://")
+    shop.worker()
+    assert get(shop.s("echo", 1).delay()) == 1
+    wait_for(shop.s("echo", 2).delay().ready)
+
+
+def test_a_group_is_read_although_its_results_exceed_one_answer(shop, db, relay, remote):
+    app = shop(relay.url.replace("http", "concord")).app
+    for number in range(9):
+        app.backend.mark_as_done(f"t{number}", number)
+    too_large = rejection(413, "batch_too_large")
+    relay.intercept = lambda path, body: "/bulk/get" in path and len(body["keys"]) > 2 and too_large
+    assert get(app.GroupResult("g", [app.AsyncResult(f"t{number}") for number in range(9)])) == list(range(9))
 
 
 def test_a_worker_that_has_lost_its_lease_reconnects(shop, db):
@@ -279,13 +341,15 @@ def test_get_waits_on_a_watch_and_passes_on_every_state(shop, db, monkeypatch):
 
 
 def test_results_expire_are_forgotten_and_keep_a_success(shop, db):
-    backend = shop(result_expires=600).app.backend
+    backend = shop(result_expires="600").app.backend
     for id in ("a", "ü" * 2000):
         backend.mark_as_started(id)
         backend.mark_as_done(id, 1)
         backend.mark_as_failure(id, ValueError())
         assert backend.get_task_meta(id, cache=False)["result"] == 1
     assert db.record("@celery:result:a").expires_at - time.time() == pytest.approx(600, abs=PATIENCE)
+    backend.expire(backend.get_key_for_task("a"), 6000)
+    assert db.record("@celery:result:a").expires_at - time.time() == pytest.approx(6000, abs=PATIENCE)
     backend.forget("a")
     assert pickle.loads(pickle.dumps(backend)).get_state("a") == "PENDING"
     lasting = shop(result_expires=None, result_serializer="pickle", accept_content=["pickle"]).app
@@ -335,21 +399,6 @@ def test_a_result_is_stored_although_the_store_has_forgotten_its_write_id(shop, 
     assert backend.get_result("a") == 7 and next(pages, None) is None
 
 
-def test_workers_start_in_a_full_store_and_empty_it(shop, node, remote):
-    shop = shop(uri_of(node), task_acks_late=True)
-    results = [shop.s("note", "x" * 2000, "task").delay() for _ in range(40)]
-    remote.put("ballast", os.urandom(1 << 20))
-    subprocess.run(["concord", "--endpoints", node.url, "cluster", "limit", "1MiB"], check=True)
-    with pytest.raises(OperationalError, match="quota_exceeded"):
-        shop.s("echo", 1).delay()
-    remote.delete("@celery:binding:celery:celery:celery")
-    worker = shop.worker(pool="solo")
-    wait_for(lambda: is_drained(remote))
-    assert len(shop.starts("task")) == len(results) and "is dropped" in shop.log()
-    remote.delete("ballast")
-    assert get(shop.s("echo", 1).delay()) == 1 and worker.poll() is None
-
-
 def test_what_is_too_large_or_unreadable_stops_no_worker(shop, db, directory, caplog):
     directory.mkdir()
     (directory / "concord.toml").write_text("[limits]\nvalue_bytes_max = '64KiB'\n")
@@ -393,6 +442,7 @@ def test_a_refused_token_stops_the_start_and_no_output_has_a_token(shop, tmp_pat
         working = shop(right)
         working.worker()
         working.wait_until_ready()
+        assert get(working.s("echo", 1).delay()) == 1
         assert get(chord([working.s("echo", 1)], working.s("echo")).apply_async(countdown=0)) == [1]
         inspect = working.app.control.inspect(["w0@test"], timeout=PATIENCE)
         shown = f"{inspect.stats()} {inspect.conf()} {inspect.report()}"

@@ -559,7 +559,106 @@ def test_in_a_full_store_the_cache_replaces_its_own_entries(small, db):
     assert db.get_many(list(others)) == others
 
 
+def test_a_set_that_a_full_store_refuses_leaves_no_old_value(small, db):
+    small.set_many({"price": "old", "a": "old", "b": "old"})
+    db.put("ballast", noise(1 << 20))
+    call(db, "PUT", "/cluster/limit", {"limit_bytes": 1 << 20})
+    with pytest.raises(concord_kv.Error, match="quota_exceeded"):
+        small.set("price", noise(3000))
+    assert small.get_many(["price", "a", "b"]) == {"a": "old", "b": "old"}
+    with pytest.raises(concord_kv.Error, match="quota_exceeded"):
+        small.set_many({"a": noise(30_000), "b": "new"})
+    assert small.get_many(["a", "b"]) == {}
+
+
+def test_incr_version_keeps_the_timeout(cache, db):
+    for timeout in (None, 5000):
+        cache.set("key", "value", timeout)
+        assert cache.incr_version("key") == 2 and cache.get("key", version=2) == "value"
+        expires_at = only_record(db).expires_at
+        assert (expires_at and expires_at - time.time()) == pytest.approx(timeout, abs=PATIENCE)
+        cache.clear()
+    with pytest.raises(ValueError, match="not found"):
+        cache.incr_version("key")
+
+
+# Locks
+
+
+def test_a_lock_has_one_holder_and_outlasts_evictions_and_clear(small, db):
+    fill(small, 200)
+    with small.lock("report") as lock:
+        assert lock.owned() and lock.locked() and not small.lock("other").locked()
+        fill(small, 200, name="new")
+        small.set("nearly all", noise(SMALL - 1000))
+        small.clear()
+        assert not small.lock("report").acquire(blocking=False)
+        with pytest.raises(concord_kv.Busy), small.lock("report", blocking_timeout=0.1):
+            pass
+    assert not lock.locked() and not lock.owned() and db.scan() == []
+    with pytest.raises(concord_kv.Lost):
+        lock.release()
+
+    def count(_):
+        with small.lock("counter", timeout=PATIENCE):
+            small.set("counter", small.get("counter", 0) + 1)
+
+    in_parallel(6, count)
+    assert small.get("counter") == 6
+
+
+def test_a_lock_evicts_in_a_full_cache_and_ends_at_its_timeout(small, db):
+    small.set("all", noise(SMALL - 100))
+    forgotten = small.lock("job", timeout=1)
+    assert forgotten.acquire()
+    with small.lock("job", blocking_timeout=PATIENCE):
+        assert not forgotten.owned()
+        with pytest.raises(concord_kv.Lost):
+            forgotten.release()
+
+
 # Rights and errors
+
+
+def test_with_ignore_exceptions_an_outage_is_a_logged_miss(dead_address, monkeypatch, caplog):
+    monkeypatch.setenv("CONCORD_TIMEOUT", "50ms")
+    cache = started(f"concord://{dead_address}", IGNORE_EXCEPTIONS=True)
+    assert (cache.get("a", "miss"), cache.get_many(["a"]), cache.get_or_set("a", 7)) == ("miss", {}, 7)
+    assert cache.set_many({"a": 1}) == ["a"] and "a" not in cache
+    calls = [cache.add("a", 1), cache.incr("a"), cache.touch("a"), cache.delete("a"), cache.clear()]
+    assert not any(calls) and "IGNORE_EXCEPTIONS has turned 1 errors" in caplog.text
+    with pytest.raises(concord_kv.Unavailable):
+        cache.lock("a").acquire()
+
+
+def test_a_list_names_the_nodes_of_a_cluster(node, dead_address):
+    cache = started([f"concord://{dead_address}", f"concord://{node.address}"])
+    assert cache.get_or_set("a", 1) == 1 == started((f"concord://{node.address}",)).get("a")
+    with pytest.raises(ImproperlyConfigured, match="TENANT"):
+        started(f"concord://{node.address}/2")
+
+
+def test_a_system_check_reports_aliases_that_share_a_tenant_and_their_quotas_leave_room(db, directory):
+    db.put("start", None)
+    call(db, "PUT", "/cluster/limit", {"limit_bytes": 8 << 20})
+    code = f"""
+        import django
+        from django.conf import settings
+        from django.core import checks
+        from django.core.cache import caches
+        def cache(location="concord://{directory}", **options):
+            return dict(BACKEND="concord_kv.django.cache.Cache", LOCATION=location, OPTIONS=options)
+        settings.configure(CACHES=dict(
+            default=cache(), sessions=cache(), elsewhere=cache("concord://{directory}-other"),
+            a=cache(TENANT="a", MAX_BYTES=3 << 30), b=cache(TENANT="b", MAX_BYTES=1 << 30),
+        ))
+        django.setup()
+        print([(message.id, message.msg[:55]) for message in checks.run_checks()])
+        caches["a"].set("key", 1), caches["b"].set("key", 1)
+    """
+    with Script([code]) as script:
+        assert script.result() == str([("concord_kv.W001", "The caches 'default', 'sessions' share the tenant 'djan")])
+    assert [report(db, tenant)["max_storage_bytes"] for tenant in "ab"] == [3 << 20, 1 << 20]
 
 
 class Secured:
@@ -661,7 +760,8 @@ def test_an_outage_raises(dead_address, monkeypatch, method, arguments):
 
 
 @pytest.mark.parametrize(
-    "location", ["", None, "/data", "redis://:SECRET@a", "concord://:SECRET@a?db=1", ["concord://"]]
+    "location",
+    ["", None, "/data", "redis://:SECRET@a", "concord://:SECRET@a?db=1", [], [None], ["concord:///a", "concord://b"]],
 )
 def test_a_wrong_location_is_named(location):
     with pytest.raises(ImproperlyConfigured, match="LOCATION") as wrong:

@@ -5,6 +5,8 @@ import datetime
 import itertools
 import pickle
 import subprocess
+import threading
+import time
 
 import kombu
 import pytest
@@ -12,7 +14,7 @@ from celery_workers import lasting_keys
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 from kombu.exceptions import ChannelError, OperationalError
-from processes import PATIENCE, Node, kill_program, wait_for
+from processes import PATIENCE, Node, kill_program, outlast, wait_for
 from relay import LOSE, rejection
 
 import concord_kv.celery  # noqa: F401
@@ -201,6 +203,86 @@ def test_claims_respect_the_prefetch_count_and_starve_no_queue(connect, db, pref
         held.append(taker.take())
         taken.append(held[-1].delivery_info["routing_key"])
     assert "busy" in taken[:4] and db.queue("busy").status().waiting > 0
+
+
+def test_a_message_keeps_its_position_while_another_queue_has_all_the_room(connect, db):
+    connection = connect()
+    for number in range(4):
+        send(connection, number, "bulk")
+    taker = Taker(connection, "bulk", "orders", prefetch_count=2)
+    held = [taker.take(), taker.take()]
+    for number in range(5):
+        send(connection, number, "orders")
+        assert taker.has_nothing() and db.queue("orders").status().running == 0
+    taken = []
+    for _ in range(7):
+        held.pop(0).ack()
+        held.append(taker.take())
+        taken.append((held[-1].delivery_info["routing_key"], held[-1].payload))
+    assert [number for queue, number in taken if queue == "orders"] == [0, 1, 2, 3, 4]
+
+
+@pytest.mark.parametrize("others", [[], ["other"]])
+def test_a_connection_that_is_not_drained_takes_nothing_and_returns_what_it_has_in_order(connect, db, mail, others):
+    connection = connect()
+    for number in range(3):
+        send(connection, number)
+    taker = Taker(connection, "mail", *others, no_ack=True)
+    outlast(db, 1)
+    assert (mail.status().workers, mail.status().running) == (1, 0)
+    assert taker.take().payload == 0
+    send(connection, 3)
+    wait_for(lambda: mail.status().waiting == 3)
+    outlast(db, 2)
+    assert (mail.status().waiting, mail.status().running) == (3, 0)
+    rest = [taker.take() for _ in range(3)]
+    assert [(it.payload, it.delivery_info["redelivered"]) for it in rest] == [(1, False), (2, False), (3, False)]
+
+
+def test_a_consumer_that_drains_rarely_and_never_waits_gets_its_messages(connect, db):
+    connection = connect()
+    send(connection, "first")
+    taker = Taker(connection, "mail")
+    for _ in range(PATIENCE // 2):
+        with contextlib.suppress(TimeoutError):
+            connection.drain_events(timeout=0)
+            break
+        outlast(db, 1.5)
+    assert taker.messages
+
+
+@pytest.mark.parametrize("count", [3, 40])
+def test_many_queues_share_their_threads_and_get_new_and_delayed_messages(connect, db, count):
+    connection = connect()
+    names = [f"customer*{number}" for number in range(count)]
+    for queue in names[:2]:
+        send(connection, "paused", queue)
+    db.queue(names[1]).pause()
+    before = set(threading.enumerate())
+    taker = Taker(connection, *names, prefetch_count=4, no_ack=True)
+    assert taker.take().delivery_info["routing_key"] == names[0] and taker.has_nothing()
+    assert len(set(threading.enumerate()) - before) <= 4
+    due = time.time() + 1
+    send_task(connection, "later", names[2], {"eta": datetime.datetime.fromtimestamp(due).astimezone().isoformat()})
+    assert taker.take().headers["id"] == "later" and time.time() >= due
+    send(connection, "elsewhere", "customer*x")
+    for queue in reversed(names[2:]):
+        send(connection, queue, queue)
+        assert taker.take().payload == queue
+    db.queue(names[1]).resume()
+    assert taker.take().payload == "paused"
+    connection.close()
+    assert [(queue.name, queue.workers) for queue in db.queues()] == [("customer*x", 0)]
+
+
+@pytest.mark.parametrize(("strategy", "order"), [("priority", "bbaa"), ("sorted", "aabb"), ("round_robin", "baba")])
+def test_the_queue_order_strategy_chooses_the_next_queue(connect, db, strategy, order):
+    connection = connect(queue_order_strategy=strategy)
+    for queue in "abab":
+        send(connection, queue, queue)
+    taker = Taker(connection, "b", "a", prefetch_count=1, no_ack=True)
+    wait_for(lambda: all(queue.workers for queue in db.queues()))
+    assert "".join(taker.take().payload for _ in range(4)) == order
 
 
 def test_a_requeued_message_and_those_of_a_closed_channel_return_as_redelivered(connect, mail):

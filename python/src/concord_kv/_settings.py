@@ -35,6 +35,10 @@ class Settings:
     def shares_endpoint(self, other: "Settings") -> bool:
         return any(mine.name == theirs.name for mine in self.endpoints for theirs in other.endpoints)
 
+    def sends_plain_text(self) -> bool:
+        """The socket of a directory does not count, because it does not leave the machine."""
+        return any(endpoint.is_remote and not endpoint.name.startswith("https:") for endpoint in self.endpoints)
+
     def __str__(self) -> str:
         return ", ".join(endpoint.name for endpoint in self.endpoints)
 
@@ -49,23 +53,28 @@ def of_servers(urls: str | Iterable[str], token: str | None, timeout: Duration, 
     return Settings([Server(url, token, certificates) for url in urls], seconds(timeout))
 
 
-def of_environment() -> Settings:
+def of_environment(certificates: Certificates | None = None) -> Settings:
     endpoints = _variable("ENDPOINTS")
     directory = _variable("DATA_DIR")
     if endpoints and not directory:
-        return of_servers(endpoints, _variable("TOKEN"), _timeout(), _certificates())
+        return of_servers(endpoints, _variable("TOKEN"), _timeout(), _certificates(certificates))
     if directory and not endpoints:
         return of_directory(directory, _timeout())
     raise OpenError("open_failed", "set exactly one of the variables CONCORD_ENDPOINTS and CONCORD_DATA_DIR")
 
 
-def of_uri(uri: str) -> Settings:
-    """A URI has no options. The timeout and the certificates come from the variables."""
+def of_uri(uri: str, certificates: Certificates | None = None) -> Settings:
+    """A URI has no options. The timeout comes from the variables, and so do the certificates that are not given."""
     if uri == "concord://":
-        return replace(of_environment(), is_of_variables=True)
+        return replace(of_environment(certificates), is_of_variables=True)
     if directory := re.fullmatch(r"concord://(/[^?#]*)", uri):
         return of_directory(unquote(directory[1]), _timeout())
     servers = re.fullmatch(r"concord(?:\+(https))?://(?::([^@]+)@)?([^@/?#.][^@/?#]*)/?", uri)
+    if servers is None and re.fullmatch(r"concord(\+https)?://[^/]+/\d+/?", uri):
+        raise ValueError(
+            "the URI must not end with the number of a database, because a store has none: separate caches by the "
+            "option TENANT, and applications of Celery by the transport option global_keyprefix"
+        )
     if servers is None:
         raise ValueError(
             "the URI must have one of the forms concord:///absolute/directory, concord://a:4000,b:4000, "
@@ -73,15 +82,18 @@ def of_uri(uri: str) -> Settings:
         )
     scheme, token, hosts = servers.groups()
     urls = [f"{scheme or 'http'}://{host}" for host in hosts.split(",")]
-    return of_servers(urls, unquote(token) if token else None, _timeout(), _certificates())
+    return of_servers(urls, unquote(token) if token else None, _timeout(), _certificates(certificates))
 
 
 def _variable(name: str) -> str | None:
     return os.environ.get(f"CONCORD_{name}") or None
 
 
-def _certificates() -> Certificates:
-    return Certificates(_variable("CA_CERT"), _variable("CLIENT_CERT"), _variable("CLIENT_KEY"))
+def _certificates(given: Certificates | None) -> Certificates:
+    ca_cert = (given and given.ca_cert) or _variable("CA_CERT")
+    if given and (given.client_cert or given.client_key):
+        return replace(given, ca_cert=ca_cert)
+    return Certificates(ca_cert, _variable("CLIENT_CERT"), _variable("CLIENT_KEY"))
 
 
 def _timeout() -> float:

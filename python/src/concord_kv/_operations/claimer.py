@@ -1,5 +1,7 @@
 """Claims the jobs of one queue, through outages and the end of its lease. It does not know how the jobs run."""
 
+from collections.abc import Callable
+
 from .._client import Client
 from .._errors import Error, Unavailable, is_forgotten
 from .._log import log
@@ -37,13 +39,22 @@ class Rules:
 
 
 class Claimer:
-    def __init__(self, client: Client, rules: Rules) -> None:
+    def __init__(
+        self,
+        client: Client,
+        rules: Rules,
+        start: Callable[[WorkerLease], None] = WorkerLease.start,
+        wait_max: float = POLL_SECONDS_MAX,
+    ) -> None:
+        """`start` begins the renewals of a new lease."""
         self.lease: WorkerLease | None = None
         # Its end stops the claims, but not the lease.
         self.scope = Scope(client.driver)
         self._client = client
         self._pool = client.pool()
         self._rules = rules
+        self._start = start
+        self._wait_max = wait_max
         self._outage = Outage(self.scope.pause, f"the worker of {rules.queue!r}")
         # A claim without an answer. Its retry has the same write id, and so gets the same jobs.
         self._unanswered: Call | None = None
@@ -58,6 +69,17 @@ class Claimer:
             return []
         self._outage.end()
         return claims
+
+    async def join(self) -> None:
+        """Tries to take a lease, without a claim. It raises only an error that will not pass."""
+        try:
+            await self._live_lease()
+        except Error as error:
+            await self._recover(error)
+
+    def is_unanswered(self) -> bool:
+        """Whether the last claim may have taken jobs, which the next one then returns."""
+        return self._unanswered is not None
 
     async def claim_due(self, count: int) -> list[Claim]:
         """Claims jobs that are due now. It fails as any call does."""
@@ -87,7 +109,7 @@ class Claimer:
             requested_at = steady_clock()
             worker = await self._client.send(self._rules.registration, self.scope)
             lease = WorkerLease(self._client, self._rules.queue, worker, requested_at)
-            lease.start()
+            self._start(lease)
             self.lease = lease
             # Whoever has stopped the claims meanwhile may have missed this lease.
             if self.scope.is_over():
@@ -98,7 +120,7 @@ class Claimer:
         lease = await self._live_lease()
         if self._unanswered is None:
             # An answer in time then needs no confirmation, and a silent node delays the jobs only briefly.
-            wait = min(lease.ttl / 3, POLL_SECONDS_MAX) if waits else 0
+            wait = min(lease.ttl / 3, self._wait_max) if waits else 0
             body: Fields = {"max": min(count, _CLAIM_JOBS_MAX), "wait": encode_duration(wait)}
             request = Request("POST", f"{lease.path}/claim", body, is_write=True, wait=wait)
             self._unanswered = self._client.call(request, self.scope)

@@ -31,9 +31,9 @@ class WorkerLease(Lease):
         self.claims: dict[str, Claim] = {}
         self._revision: int | None = worker.get("revision")
 
-    def start(self) -> None:
+    def register(self) -> None:
         _unrevoked.add(self)
-        super().start()
+        super().register()
 
     async def renew(self) -> None:
         await self.check_claims(self._keeper, self.scope)

@@ -1,11 +1,12 @@
 """Single keys and scans."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from .._client import Client
+from .._drivers import Operation
 from .._errors import Error, NotFound
 from .._results import Record, Records
 from .._times import Duration, encode_duration
@@ -89,14 +90,32 @@ async def get(client: Client, key: str, default: object) -> Any:
 
 async def get_many(client: Client, keys: Iterable[str]) -> dict[str, Any]:
     wanted = [text(key, "a key") for key in items(keys, "keys")]
-    values = {}
     query = ""
-    for start in range(0, len(wanted), _READ_KEYS_MAX):
-        part = wanted[start : start + _READ_KEYS_MAX]
+
+    async def read(part: list[str]) -> Fields:
+        nonlocal query
         answer = await client.send(Request("POST", f"/kv/bulk/get{query}", {"keys": part}))
-        values.update({key: decode_value(found) for key in part if (found := answer["results"][key])})
         query = f"?revision={answer['revision']}"
-    return values
+        return answer
+
+    return {key: decode_value(found) for key, found in (await find_many(wanted, read)).items()}
+
+
+async def find_many(wanted: list[str], read: Callable[[list[str]], Operation[Fields]]) -> dict[str, Fields]:
+    """Reads keys in parts, and returns the existing records. A part whose answer is too large is halved."""
+    records: dict[str, Fields] = {}
+    start, count = 0, _READ_KEYS_MAX
+    while part := wanted[start : start + count]:
+        try:
+            answer = await read(part)
+        except Error as error:
+            if error.code != "batch_too_large" or len(part) == 1:
+                raise
+            count = len(part) // 2
+            continue
+        records.update({key: found for key in part if (found := answer["results"][key])})
+        start += len(part)
+    return records
 
 
 async def record(client: Client, key: str) -> Record | None:

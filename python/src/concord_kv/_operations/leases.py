@@ -33,12 +33,22 @@ class Lease(ABC):
         """Sends a `renewal` with the keeper."""
 
     def start(self) -> None:
-        self.client.pool().leases.add(self)
+        self.register()
         self._keeper.spawn(self._keep_alive(), "concord-lease")
+
+    def register(self) -> None:
+        """Makes the lease end with its handle. Unlike `start`, it leaves the renewals to the caller."""
+        self.client.pool().leases.add(self)
 
     def is_alive(self) -> bool:
         """Reads the clock, because the renewals may not have been able to run."""
-        return not self.scope.is_over() and steady_clock() < self._renewed_at + self.ttl * _TRUSTED_PART
+        return not self.scope.is_over() and steady_clock() < self.trusted_until()
+
+    def trusted_until(self) -> float:
+        return self._renewed_at + self.ttl * _TRUSTED_PART
+
+    def next_renewal(self) -> float:
+        return self._renewed_at + self.ttl / 3
 
     def renewal(self, path: str, body: Fields) -> Request:
         # The timeout leaves time to try other endpoints before the lease ends.
@@ -76,20 +86,26 @@ class Lease(ABC):
             return True
         return answer.get("keys") != 0
 
+    async def try_renewal(self) -> Error | None:
+        """Returns an error after which another attempt can succeed."""
+        requested_at = steady_clock()
+        try:
+            await self.renew()
+        except Error as error:
+            if error.code not in ("lease_not_found", "closed"):
+                return error
+            self.scope.end()
+        else:
+            self._renewed_at = requested_at
+        return None
+
     async def _keep_alive(self) -> None:
         outage = Outage(self.scope.pause, f"the renewal of {self.name}")
         while True:
-            await self.scope.pause(self._renewed_at + self.ttl / 3 - steady_clock())
+            await self.scope.pause(self.next_renewal() - steady_clock())
             if self.scope.is_over():
                 return
-            requested_at = steady_clock()
-            try:
-                await self.renew()
-            except Error as error:
-                if error.code in ("lease_not_found", "closed"):
-                    self.scope.end()
-                else:
-                    await outage.pause(error)
+            if error := await self.try_renewal():
+                await outage.pause(error)
             else:
-                self._renewed_at = requested_at
                 outage.end()

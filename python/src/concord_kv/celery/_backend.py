@@ -1,7 +1,9 @@
 """The result backend of Celery."""
 
+import contextlib
+import functools
 import math
-import time
+import threading
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
@@ -17,30 +19,29 @@ from .._client import Client
 from .._errors import Error
 from .._log import log
 from .._names import escape_name
-from .._times import steady_clock
 from .._values import Fields, decode_value, encode_value
-from . import _results, _uris
+from . import _options, _results, _uris, _work
 from ._chords import Chord, Members
+from ._share import share_of
 from ._store import (
     PREFIX,
     Unreachable,
     check_access,
-    client_of,
     commit,
     encode_ttl,
-    is_in_task,
+    is_full,
     is_too_large,
     kombu_errors,
     translate,
 )
 
-# The acknowledgement of a task frees room, but can arrive after its result.
-_FULL_WAIT_SECONDS = 2
-_FULL_PAUSE_SECONDS = 0.05
+# How long the last state of a task waits for room. Then the worker goes on, because only it can empty the queues.
+_RESULT_WAIT_SECONDS = 20
+# How often a worker looks whether other data needs the room of results.
+_TRIM_SECONDS = 5
+_NO_ROOM = "the task has ended with {}, but the store was full, so its result is lost"
 
-
-class _StoreFull(OperationalError):
-    pass
+Write = Callable[[Fields], Fields]
 
 
 class Backend(KeyValueStoreBackend):
@@ -55,21 +56,30 @@ class Backend(KeyValueStoreBackend):
     supports_native_join = True
     supports_result_compression = True
 
-    # When this process has first found the store full, unless it has written since.
-    _full_since: float | None = None
-
     def __init__(self, url: str | None = None, **options: Any) -> None:
         super().__init__(url=_uris.restore(url or "concord://"), **options)
         try:
-            self._client: Client = client_of(self.url)
+            _options.check_backend(self.app.conf)
+            tls = self.app.conf.get("redis_backend_use_ssl")
+            self._client: Client = _options.open_store(self.url, "redis_backend_use_ssl", tls)
         except (ValueError, Error) as error:
             raise ImproperlyConfigured(f"result_backend: {error}") from None
+        kinds = (self.task_keyprefix, self.group_keyprefix, self.chord_keyprefix)
+        self._share = share_of(self._client, *(PREFIX + kind for kind in kinds))
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: Fields | None = None) -> Any:
         return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
 
     def as_uri(self, include_password: bool = False) -> str:
         return str(self.url) if include_password else _uris.masked(self.url)
+
+    def prepare_expires(self, value: object, type: type | None = None) -> Any:
+        """As for Redis, the seconds can be text, such as that of a variable."""
+        expires = super().prepare_expires(value, type)
+        try:
+            return float(expires) if isinstance(expires, str | bytes) else expires
+        except ValueError:
+            raise ImproperlyConfigured(f"the expiry of results must be a number of seconds, not {expires!r}") from None
 
     def get_key_for_task(self, task_id: object, key: str = "") -> str:
         return self._key(self.task_keyprefix, task_id) + key
@@ -90,10 +100,25 @@ class Backend(KeyValueStoreBackend):
         return [decode_value(found[key]) if key in found else None for key in wanted]
 
     def set(self, key: str, value: str | bytes) -> None:
-        self._write({"success": [_put(key, value, self.expires)]})
+        with self._writing():
+            self._proceed({"success": [_put(key, value, self.expires)]})
+        self._share.note_write(key, len(value))
 
     def delete(self, key: str) -> None:
-        self._write({"success": [{"delete": {"key": key}}]})
+        with self._writing():
+            self._commit({"success": [{"delete": {"key": key}}]})
+
+    def expire(self, key: str, value: float | str) -> None:
+        if (seconds := self.prepare_expires(value)) <= 0:
+            return self.delete(key)
+        with self._writing():
+            self._commit({"success": [{"touch": {"key": key, "ttl": encode_ttl(seconds)}}]})
+
+    def mark_as_failure(
+        self, task_id: str, exc: object, traceback: object = None, request: Any = None, *others: Any, **options: Any
+    ) -> None:
+        with _work.reporting(self.app, request):
+            super().mark_as_failure(task_id, exc, traceback, request, *others, **options)
 
     def wait_for_pending(
         self, result: Any, callback: object = None, propagate: bool = True, on_interval: Any = None, **options: Any
@@ -119,88 +144,121 @@ class Backend(KeyValueStoreBackend):
         # The results of a generator must stay lazy.
         is_nested = type(results) in (list, tuple) and any(isinstance(result, GroupResult) for result in results)
         shape = self.encode(self.app.GroupResult(group_id, results).as_tuple()) if is_nested else None
-        self._chord(group_id).begin(shape)
+        with self._writing():
+            chord = self._chord(group_id, self._commit)
+            _work.begin(self._client, lambda: chord.begin(shape), len(shape or ""), group_id)
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
-        self._chord(group_id).set_size(chord_size)
+        with self._writing():
+            self._chord(group_id, self._proceed).set_size(chord_size)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
-        self._chord(chord_id).add_member(result.id)
+        with self._writing():
+            self._chord(chord_id, self._proceed).add_member(result.id)
 
     def on_chord_part_return(self, request: Any, state: str, result: object, **_: Any) -> None:
         if not request.group or not request.id:
             return
-        chord = self._chord(request.group, is_worker=True)
-        try:
-            if not self._record(chord, request, state, result):
-                return
-        except _StoreFull as error:
-            log.error("the chord %r cannot end, because its member %r is dropped: %s", request.group, request.id, error)
-            return
-        with kombu_errors(self._client):
-            members = chord.members()
-        if members:
-            with chord.sending():
-                self._send_body(request, members)
-            chord.end()
+        chord = self._chord(request.group, self._proceed)
+        with _work.reporting(self.app, request), self._writing():
+            if self._record(chord, request, state, result) and (members := chord.members()):
+                with chord.sending():
+                    self._send_body(request, members)
+                chord.end()
+                self._share.note_write(self.get_key_for_chord(request.group), 0)
 
     def _key(self, kind: str, id: object) -> str:
         if not id:
             raise ValueError("the id of a task or a group must not be empty")
         return f"{PREFIX}{kind}{escape_name(id.decode() if isinstance(id, bytes) else str(id))}"
 
-    def _write(self, body: Fields, is_worker: bool = False) -> Fields:
-        """A worker waits through an outage, and briefly for room in a full store."""
-        while True:
-            try:
-                answer = commit(self._client, body, waits=is_worker)
-            except Error as error:
-                if is_too_large(error):
-                    raise EncodeError(f"the result is too large for Concord: {error}") from error
-                if error.code != "quota_exceeded":
-                    raise translate(self._client, error) from error
-                since = Backend._full_since = Backend._full_since or steady_clock()
-                if not is_worker or steady_clock() > since + _FULL_WAIT_SECONDS:
-                    raise _StoreFull(*translate(self._client, error).args) from error
-                time.sleep(_FULL_PAUSE_SECONDS)
-            else:
-                Backend._full_since = None
-                return answer
+    @contextlib.contextmanager
+    def _writing(self) -> Iterator[None]:
+        with kombu_errors(self._client), contextlib.suppress(_work.Returned):
+            yield
+
+    def _commit(self, body: Fields) -> Fields:
+        """A worker waits through an outage."""
+        try:
+            return commit(self._client, body, waits=_work.current() is not None)
+        except Error as error:
+            if is_too_large(error):
+                raise EncodeError(f"the result is too large for Concord: {error}") from error
+            raise
+
+    def _proceed(self, body: Fields) -> Fields:
+        return _work.proceed(self._client, lambda: self._commit(body))
 
     def _store_result(
         self, task_id: str, result: object, state: str, traceback: str | None = None, request: Any = None, **_: Any
     ) -> object:
-        is_worker = is_in_task() or (request is not None and not getattr(request, "is_eager", False))
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         meta["task_id"] = task_id
-        try:
+        with _work.reporting(self.app, request), self._writing():
             try:
-                self._store_meta(meta, is_worker)
+                self._store_state(meta)
             except EncodeError as error:
                 # Celery turns a result that it cannot store into a failure. That failure must fit.
                 if state not in states.EXCEPTION_STATES:
                     raise
-                small = {"task_id": task_id, "result": self.prepare_exception(error), "children": []}
-                self._store_meta(self._get_result_meta(None, state, None, None) | small, is_worker)
-        except _StoreFull as error:
-            if not is_worker:
-                raise
-            # Only workers can empty the queues of a full store.
-            log.error("the state %s of the task %r is dropped: %s", state, task_id, error)
+                self._store_state(self._small_meta(task_id, state, error))
         return result
 
-    def _store_meta(self, meta: Fields, is_worker: bool) -> None:
+    def _small_meta(self, task_id: str, state: str, error: Exception) -> Fields:
+        small = {"task_id": task_id, "result": self.prepare_exception(error), "children": []}
+        meta: Fields = self._get_result_meta(None, state, None, None) | small
+        return meta
+
+    def _store_state(self, meta: Fields) -> None:
+        work, state = _work.current(), meta["status"]
+        if work is None:
+            return self._store_meta(meta, self._commit)
+        if state in states.READY_STATES and _leads_to_more(work.request, meta):
+            return self._store_meta(meta, self._proceed)
+        is_last = state in states.READY_STATES
+        # The main process of a worker must not wait for long.
+        seconds = _RESULT_WAIT_SECONDS if is_last and work.task else _work.BRIEF_SECONDS
+        write = functools.partial(self._commit_last, work) if is_last else self._commit
+        try:
+            self._store_meta(meta, lambda body: _work.repeat_while_full(self._client, lambda: write(body), seconds))
+        except Error as error:
+            if not is_full(error):
+                raise
+            log.error("the state %s of the task %r is dropped: %s", state, meta["task_id"], error)
+            if is_last:
+                self._store_loss(work, meta)
+
+    def _commit_last(self, work: _work.Run, body: Fields) -> Fields:
+        """A full store takes a result in exchange for the job of its task, unless that is smaller."""
+        try:
+            return self._commit(body)
+        except Error as error:
+            may_exchange = is_full(error) and not work.is_in_own_code()
+            if may_exchange and (answer := work.end_claim("complete", body, self._client)):
+                return answer
+            raise
+
+    def _store_loss(self, work: _work.Run, meta: Fields) -> None:
+        """Tells those who wait for a result that it is lost, if even that fits."""
+        self._share.note_dropped()
+        loss = self._small_meta(meta["task_id"], states.FAILURE, OperationalError(_NO_ROOM.format(meta["status"])))
+        try:
+            if not work.is_in_own_code():
+                self._store_meta(loss, functools.partial(self._commit_last, work))
+        except Error as error:
+            if not is_full(error):
+                raise
+
+    def _store_meta(self, meta: Fields, write: Write) -> None:
         """As on other backends, a repeated task does not replace a success."""
-        key = self.get_key_for_task(meta["task_id"])
-        put = _put(key, self.encode(meta), self._expires_of(meta["status"]))
+        key, value = self.get_key_for_task(meta["task_id"]), self.encode(meta)
+        put = _put(key, value, self._expires_of(meta["status"]))
         revision = 0
         while True:
             compare = {"key": key, "mod_revision": revision}
-            answer = self._write(
-                {"compare": [compare], "success": [put], "failure": [{"get": {"key": key}}]}, is_worker
-            )
+            answer = write({"compare": [compare], "success": [put], "failure": [{"get": {"key": key}}]})
             if answer["succeeded"]:
-                return
+                return self._share.note_write(key, len(value))
             found = answer["results"][0]["get"]["records"]
             if found and self.decode(decode_value(found[0]))["status"] == states.SUCCESS:
                 return
@@ -247,10 +305,10 @@ class Backend(KeyValueStoreBackend):
                 cause = f" The store did not answer: {waiter.last_error}" if waiter.last_error else ""
                 raise ResultTimeout(f"The operation timed out.{cause}") from waiter.last_error
 
-    def _chord(self, group_id: str, is_worker: bool = False) -> Chord:
+    def _chord(self, group_id: str, write: Write) -> Chord:
         expires = getattr(self, "chord_expires", self.expires)
         prefix = self.get_key_for_chord(group_id, ":")
-        return Chord(self._client, prefix, expires, lambda body: self._write(body, is_worker))
+        return Chord(self._client, prefix, expires, write)
 
     def _record(self, chord: Chord, request: Any, state: str, result: object) -> bool:
         index = getattr(request, "group_index", None)
@@ -283,9 +341,16 @@ class Backend(KeyValueStoreBackend):
         results = [self._result_of(*member[1:]) for member in returned]
         if members.shape is None:
             return results
-        header = result_from_tuple(self.decode(members.shape), self.app)
+        # The results of the members may have expired early, but not their copies in the chord.
+        by_id = {member[1]: result for member, result in zip(returned, results, strict=True)}
+
+        def resolve(part: Any) -> Any:
+            if isinstance(part, GroupResult):
+                return [resolve(child) for child in part.results]
+            return by_id[part.id] if part.id in by_id else part.get(timeout=self.app.conf.result_chord_join_timeout)
+
         with allow_join_result():
-            return list(header.join_native(timeout=self.app.conf.result_chord_join_timeout, propagate=True))
+            return list(resolve(result_from_tuple(self.decode(members.shape), self.app)))
 
     def _result_of(self, task_id: str, state: str, result: Any) -> Any:
         if state in states.EXCEPTION_STATES:
@@ -297,6 +362,19 @@ class Backend(KeyValueStoreBackend):
 
 def _put(key: str, value: str | bytes, expires: float | None) -> Fields:
     return {"put": {"key": key, **encode_value(value), **({"ttl": encode_ttl(expires)} if expires else {})}}
+
+
+def _leads_to_more(request: Any, meta: Fields) -> bool:
+    """Whether a last state is not the last write of its task: a chord or errbacks follow, or it is that of another."""
+    has_failure_work = meta["status"] != states.SUCCESS and (request.errbacks or request.chain)
+    return bool(request.chord or has_failure_work or meta["task_id"] != request.id)
+
+
+def _trim_regularly(backend: Backend, is_stopped: threading.Event) -> None:
+    """Other data can need the room of results while no task runs."""
+    while not is_stopped.is_set():
+        backend._share.trim()
+        is_stopped.wait(_TRIM_SECONDS)
 
 
 def _check_at_start(sender: Any, **_: Any) -> None:
@@ -311,6 +389,9 @@ def _check_at_start(sender: Any, **_: Any) -> None:
         if not isinstance(failure, Unreachable):
             log.critical("the worker cannot use its result backend: %s", failure)
             raise WorkerShutdown(1) from None
+    is_stopped = threading.Event()
+    signals.worker_shutdown.connect(lambda **_: is_stopped.set(), sender=sender.controller, weak=False)
+    threading.Thread(target=_trim_regularly, args=(backend, is_stopped), name="concord-results", daemon=True).start()
 
 
 signals.worker_ready.connect(_check_at_start, weak=False)

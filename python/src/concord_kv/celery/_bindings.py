@@ -1,4 +1,7 @@
-"""Which queues get the messages of an exchange. The store has one key for each binding."""
+"""Which queues get the messages of an exchange. The store has one key for each binding.
+
+`root` is the start of the keys of a connection, with its `global_keyprefix`.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -7,10 +10,9 @@ from urllib.parse import urlencode
 from .._client import Client
 from .._names import escape_name
 from .._values import Fields
-from ._store import PREFIX, read
+from ._store import read
 
 EXCHANGE_TYPES = frozenset({"direct", "topic", "fanout"})
-_BINDINGS = f"{PREFIX}binding:"
 
 
 class Binding(NamedTuple):
@@ -21,8 +23,8 @@ class Binding(NamedTuple):
     # Whether the queue takes broadcasts, instead of jobs.
     is_listener: bool
 
-    def key(self) -> str:
-        return f"{_prefix(self.exchange)}{escape_name(self.queue)}:{escape_name(self.routing_key)}"
+    def key(self, root: str) -> str:
+        return f"{_prefix(root, self.exchange)}{escape_name(self.queue)}:{escape_name(self.routing_key)}"
 
     def value(self) -> Fields:
         return self._asdict()
@@ -33,8 +35,8 @@ class Binding(NamedTuple):
         return self.type == "fanout" or self.routing_key == routing_key
 
 
-def _prefix(exchange: str) -> str:
-    return f"{_BINDINGS}{escape_name(exchange)}:"
+def _prefix(root: str, exchange: str | None) -> str:
+    return f"{root}binding:" if exchange is None else f"{root}binding:{escape_name(exchange)}:"
 
 
 def _matches_topic(pattern: Sequence[str], words: Sequence[str]) -> bool:
@@ -48,9 +50,9 @@ def _matches_topic(pattern: Sequence[str], words: Sequence[str]) -> bool:
     return len(words) in counts
 
 
-def stored(client: Client, exchange: str | None) -> Iterator[tuple[str, Binding]]:
+def stored(client: Client, root: str, exchange: str | None) -> Iterator[tuple[str, Binding]]:
     """Gives the bindings of one exchange or of all, with their keys."""
-    query = {"prefix": _BINDINGS if exchange is None else _prefix(exchange)}
+    query = {"prefix": _prefix(root, exchange)}
     while True:
         page = read(client, f"/kv?{urlencode(query)}")
         for record in page["items"]:
@@ -62,6 +64,6 @@ def stored(client: Client, exchange: str | None) -> Iterator[tuple[str, Binding]
         query["cursor"] = page["next_cursor"]
 
 
-def broadcast_key(exchange: str) -> str:
+def broadcast_key(root: str, exchange: str) -> str:
     """Each broadcast overwrites this key. A watch shows every one of them."""
-    return f"{PREFIX}broadcast:{escape_name(exchange)}"
+    return f"{root}broadcast:{escape_name(exchange)}"

@@ -14,6 +14,7 @@ from .._transport.scope import Scope
 from .._values import Fields
 from ._bindings import broadcast_key
 from ._jobs import Delivery, Sink
+from ._reserve import Pieces
 from ._store import translate
 
 _WAIT_SECONDS = 1
@@ -22,10 +23,15 @@ _WAIT_SECONDS = 1
 class BroadcastFeed:
     """It holds one page. A slow consumer leaves the later ones in the history of the store."""
 
-    def __init__(self, client: Client, exchange: str, after: int, matches: Callable[[str], bool], sink: Sink) -> None:
+    def __init__(
+        self, client: Client, root: str, exchange: str, after: int, matches: Callable[[str], bool], sink: Sink
+    ) -> None:
         self._client = client
         self._exchange = exchange
-        self._query: Fields = {"key": broadcast_key(exchange), "events": "put", "after": after}
+        self._key = broadcast_key(root, exchange)
+        # The range has this key, and those of a full store, which continue with `#`.
+        self._query: Fields = {"start": self._key, "end": f"{self._key}$", "events": "put", "after": after}
+        self._pieces = Pieces()
         self._matches = matches
         self._sink = sink
         self._scope = Scope(client.driver)
@@ -54,6 +60,9 @@ class BroadcastFeed:
                 # As on other brokers, a broadcast reaches only the consumers that keep up.
                 log.warning("the listener of %r may have missed broadcasts: %s", self._exchange, error)
                 self._query.pop("after", None)
+                if error.code == "compacted" and "restart_revision" in error.details:
+                    # A full store keeps little history, so this can happen between two polls.
+                    self._query["after"] = error.details["restart_revision"] - 1
             elif is_outage(error):
                 await outage.pause(error)
             else:
@@ -63,6 +72,7 @@ class BroadcastFeed:
         return events
 
     def _offer(self, events: list[Event]) -> None:
-        messages = (self._sink.decode(event.value) for event in events)
+        values = (it.value if it.key == self._key else self._pieces.add(it.key, it.value) for it in events)
+        messages = (self._sink.decode(value) for value in values if value is not None)
         wanted = [it for it in messages if self._matches(it.delivery_info.get("routing_key", ""))]
         self._sink.offer([Delivery(message, None, []) for message in wanted])

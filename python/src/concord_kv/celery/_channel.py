@@ -8,7 +8,6 @@ import os
 import uuid
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlencode
 
 from amqp.protocol import queue_declare_ok_t
 from kombu import Message
@@ -16,6 +15,7 @@ from kombu.transport.base import StdChannel
 
 from .._drivers.threads import finish
 from .._errors import Error
+from .._log import log
 from .._operations import queues
 from .._operations.claimer import Claimer
 from .._operations.claims import Claim
@@ -23,10 +23,10 @@ from .._values import Fields
 from . import _envelopes, _jobs, _publisher
 from ._broadcasts import BroadcastFeed
 from ._consumer import Consumer
-from ._jobs import JobFeed
+from ._feed import Feed
 from ._prefetch import Prefetch
 from ._settlements import Settlements
-from ._store import kombu_errors, queue_name, read
+from ._store import count_keys, kombu_errors, queue_name
 from ._topology import QueueOptions
 
 if TYPE_CHECKING:
@@ -48,8 +48,9 @@ class Channel(StdChannel):
         self._tags = itertools.count(1)
         self._prefetch = Prefetch()
         self._consumers: dict[str, Consumer] = {}
-        # Also those of cancelled consumers, while they hold jobs.
-        self._feeds: list[JobFeed] = []
+        self._feed: Feed | None = None
+        # The queues for which it has reported messages without the prefix.
+        self._unprefixed: set[str] = set()
         self._getters: dict[str, Claimer] = {}
         self._unsettled: dict[int, Claim] = {}
         self._settlements: Settlements | None = None
@@ -91,8 +92,9 @@ class Channel(StdChannel):
 
     def queue_purge(self, queue: str, **_: Any) -> int:
         """Dead jobs stay."""
+        name = self._topology.jobs_of(queue)
         with kombu_errors(self._client):
-            return finish(queues.clear(self._client, queue_name(queue), "waiting")) if self._size(queue) else 0
+            return finish(queues.clear(self._client, name, "waiting")) if self._size(queue) else 0
 
     def queue_delete(self, queue: str, if_empty: bool = False, **_: Any) -> int:
         if if_empty and self._size(queue):
@@ -126,7 +128,7 @@ class Channel(StdChannel):
 
     def basic_publish(self, message: Fields, exchange: str = "", routing_key: str = "", **_: Any) -> None:
         with kombu_errors(self._client):
-            _publisher.publish(self._client, self._topology, message, exchange or "", routing_key or "")
+            _publisher.publish(self._transport, message, exchange or "", routing_key or "")
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
         self._prefetch.set_count(prefetch_count or 0)
@@ -139,17 +141,15 @@ class Channel(StdChannel):
             positions = self._topology.listen(queue)
         for exchange, after in positions.items():
             matches = self._matcher(queue, exchange)
-            consumer.broadcasts.append(BroadcastFeed(self._client, exchange, after, matches, consumer))
-        listeners = self._topology.listeners(queue)
-        if not listeners or not (no_ack or all(binding.type == "fanout" for binding in listeners)):
-            self._start_settlements()
-            consumer.jobs = JobFeed(self._client, queue, self._transport.ttl, self._prefetch, self._is_alone, consumer)
-            self._feeds = [*(feed for feed in self._feeds if not feed.has_ended), consumer.jobs]
+            root = self._topology.root
+            consumer.broadcasts.append(BroadcastFeed(self._client, root, exchange, after, matches, consumer))
         consumer_tag = consumer_tag or str(uuid.uuid4())
         self.basic_cancel(consumer_tag)
         self._consumers[consumer_tag] = consumer
-        if consumer.jobs:
-            consumer.jobs.start()
+        listeners = self._topology.listeners(queue)
+        if not listeners or not (no_ack or all(binding.type == "fanout" for binding in listeners)):
+            self._start_settlements()
+            self._start_feed().add(consumer)
         for feed in consumer.broadcasts:
             feed.start(consumer.is_delivered)
         return consumer_tag
@@ -158,6 +158,8 @@ class Channel(StdChannel):
         consumer = self._consumers.pop(consumer_tag, None)
         if consumer is None or self._pid != os.getpid():
             return
+        if self._feed:
+            self._feed.cancel(consumer)
         consumer.cancel()
         if consumer.broadcasts and all(other.queue != consumer.queue for other in self._consumers.values()):
             # Otherwise the bindings end with their lease.
@@ -168,12 +170,14 @@ class Channel(StdChannel):
         """It sees a message that this channel has just requeued."""
         self._start_settlements().flush()
         if queue not in self._getters:
-            self._getters[queue] = _jobs.claimer_of(self._client, queue, self._transport.ttl)
+            self._getters[queue] = Claimer(
+                self._client, _jobs.rules(self._topology.jobs_of(queue), self._transport.ttl)
+            )
         with kombu_errors(self._client):
             while claims := finish(self._getters[queue].claim_due(1)):
                 for claim in finish(_jobs.without_crashes(claims)):
                     message = _jobs.message_of(claim, self.decode)
-                    self._prefetch.free(unacknowledged=-1, undelivered=-1)
+                    self._prefetch.take(1)
                     self.accept(message, claim, no_ack)
                     return message
         return None
@@ -210,8 +214,8 @@ class Channel(StdChannel):
         self.basic_recover()
         if self._settlements:
             self._settlements.close()
-        for feed in self._feeds:
-            feed.release()
+        if self._feed:
+            self._feed.close()
         finish(self._client.release(getter.lease for getter in self._getters.values() if getter.lease))
 
     def decode(self, value: object) -> Message:
@@ -223,12 +227,23 @@ class Channel(StdChannel):
         if no_ack:
             self.basic_ack(message.delivery_tag)
 
-    def give_back(self, claim: Claim) -> None:
-        self._prefetch.free(unacknowledged=1, undelivered=1)
-        self._start_settlements().give_back(claim)
+    def give_back(self, claims: list[Claim]) -> None:
+        self._prefetch.free(unacknowledged=len(claims), undelivered=len(claims))
+        self._start_settlements().give_back(claims)
 
-    def repair_bindings(self, queue: str) -> None:
-        self._topology.repair(queue)
+    def are_leases_alive(self) -> bool:
+        return self._feed is None or self._feed.are_leases_alive()
+
+    def drop_unless_held(self, message: Message) -> bool:
+        """Returns true if a task must not start, because another worker may have it. Its job then returns."""
+        if message.acknowledged or _envelopes.CLAIM_PROPERTY not in message.properties:
+            return False
+        claim = self._unsettled.get(message.delivery_tag)
+        if claim and claim.is_held():
+            return False
+        if claim := self._settle(message.delivery_tag):
+            self._start_settlements().give_back([claim])
+        return True
 
     def _settle(self, tag: int) -> Claim | None:
         """A broadcast has no claim. Nor has a message any more whose channel is closed."""
@@ -241,8 +256,33 @@ class Channel(StdChannel):
         self._settlements = self._settlements or Settlements(self._client)
         return self._settlements
 
-    def _is_alone(self) -> bool:
-        return sum(consumer.jobs is not None for consumer in self._consumers.copy().values()) <= 1
+    def _start_feed(self) -> Feed:
+        if self._feed is None or self._feed.is_inherited():
+            self._feed = Feed(self._transport, self._prefetch, self._maintain)
+        return self._feed
+
+    def _maintain(self, consumed: list[str]) -> None:
+        """The feed calls it before its first claim, and then regularly. After an error, the next call does the rest."""
+        self._topology.repair(consumed)
+        with contextlib.suppress(Error):
+            self._transport.revocations.read_reserve()
+        for queue in set(consumed) - self._unprefixed if self._topology.prefix else ():
+            with contextlib.suppress(Error):
+                self._report_unprefixed(queue)
+
+    def _report_unprefixed(self, queue: str) -> None:
+        """Release 0.8.0 has ignored `global_keyprefix`."""
+        name = queue_name(queue)
+        # The keys of values count the jobs in all states. A lost worker leaves its jobs as running.
+        count = self._count(name, "job#")
+        if count and (count := count - self._count(name, "dead#")) > 0:
+            self._unprefixed.add(queue)
+            log.warning(
+                "the queue %r has %d tasks without the global_keyprefix %r, which this worker does not take. If "
+                "concord-kv 0.8.0 has sent them for this application, run a worker without the prefix until they are "
+                "done. `concord queue jobs %s` lists them",
+                *(queue, count, self._topology.prefix, name),
+            )
 
     def _matcher(self, queue: str, exchange: str) -> Callable[[str], bool]:
         def matches(routing_key: str) -> bool:
@@ -252,6 +292,8 @@ class Channel(StdChannel):
 
     def _size(self, queue: str) -> int:
         """Counts the waiting jobs, also the delayed ones."""
-        query = urlencode({"prefix": queues.key(queue_name(queue), "waiting#")})
         with kombu_errors(self._client):
-            return int(read(self._client, f"/kv?count_only&{query}")["count"])
+            return self._count(self._topology.jobs_of(queue), "waiting#")
+
+    def _count(self, name: str, part: str) -> int:
+        return count_keys(self._client, queues.key(name, part))

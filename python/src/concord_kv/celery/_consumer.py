@@ -10,7 +10,7 @@ from kombu import Message
 from .._operations.claims import Claim
 from ._broadcasts import BroadcastFeed
 from ._inbox import Inbox
-from ._jobs import Delivery, JobFeed
+from ._jobs import Delivery
 from ._revocations import tell_worker
 
 
@@ -22,16 +22,13 @@ class Owner(Protocol):
     def accept(self, message: Message, claim: Claim, no_ack: bool) -> None:
         """Takes over a claim whose message is being delivered."""
 
-    def give_back(self, claim: Claim) -> None:
-        """Returns a message that was not delivered."""
-
-    def repair_bindings(self, queue: str) -> None: ...
+    def give_back(self, claims: list[Claim]) -> None:
+        """Returns messages of one consumer that were not delivered."""
 
 
 class Consumer:
     def __init__(self, owner: Owner, inbox: Inbox, queue: str, no_ack: bool, callback: Callable[..., object]) -> None:
         self.queue = queue
-        self.jobs: JobFeed | None = None
         self.broadcasts: list[BroadcastFeed] = []
         # Whether no message waits for the callback.
         self.is_delivered = threading.Event()
@@ -65,25 +62,29 @@ class Consumer:
 
         self._inbox.put([raise_error])
 
-    def repair_bindings(self) -> None:
-        self._owner.repair_bindings(self.queue)
+    def take_back(self) -> list[Claim]:
+        """Returns the claims of the messages that wait for the callback. They are not delivered any more."""
+        with self._lock:
+            claims = [delivery.claim for delivery in self._waiting if delivery.claim]
+            if claims:
+                self._waiting = deque(delivery for delivery in self._waiting if not delivery.claim)
+                if not self._waiting:
+                    self.is_delivered.set()
+        return claims
 
     def cancel(self) -> None:
         with self._lock:
             self._is_cancelled = True
             waiting = list(self._waiting)
             self._waiting.clear()
-        if self.jobs:
-            self.jobs.stop()
         for feed in self.broadcasts:
             feed.stop()
         self.is_delivered.set()
         self._give_back(waiting)
 
     def _give_back(self, deliveries: list[Delivery]) -> None:
-        for delivery in deliveries:
-            if delivery.claim:
-                self._owner.give_back(delivery.claim)
+        if claims := [delivery.claim for delivery in deliveries if delivery.claim]:
+            self._owner.give_back(claims)
 
     def _deliver(self) -> bool:
         with self._lock:
@@ -93,9 +94,9 @@ class Consumer:
             if not self._waiting and self.broadcasts:
                 self.is_delivered.set()
         if claim:
-            # It was cancelled in the store, or has gone to another worker.
-            if not claim.is_open():
-                self._owner.give_back(claim)
+            # It was cancelled in the store, or may have gone to another worker.
+            if not claim.is_held():
+                self._owner.give_back([claim])
                 return False
             self._owner.accept(message, claim, self._no_ack)
         tell_worker(revoked)

@@ -11,6 +11,10 @@ from kombu.utils import json
 from .._values import Fields
 
 FORMAT = 1
+# The property of a redelivered message that names the key of its start.
+START_PROPERTY = "concord_start"
+# The property by which the process of a task can end the claim of its job.
+CLAIM_PROPERTY = "concord_claim"
 
 
 def encode(message: Fields, exchange: str, routing_key: str) -> Fields:
@@ -52,6 +56,9 @@ def _decode(value: Any, channel: object, tag: int) -> Message:
         raise TypeError
     content = json.loads(value["message"])
     properties = dict(content["properties"])
+    # They belong to one delivery, but `celery migrate` copies all properties.
+    properties.pop(START_PROPERTY, None)
+    properties.pop(CLAIM_PROPERTY, None)
     delivery_info = {
         "exchange": str(content["exchange"]),
         "routing_key": str(content["routing_key"]),

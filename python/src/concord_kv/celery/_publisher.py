@@ -1,8 +1,11 @@
 """Publishes a message with one write: a job for each queue, and one broadcast for all listeners."""
 
+from __future__ import annotations
+
+import contextlib
 import functools
 from contextvars import ContextVar
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from .._client import Client
 from .._errors import Error, OutcomeUnknown
@@ -10,10 +13,13 @@ from .._log import log
 from .._times import encode_time, steady_clock
 from .._transport.call import Call
 from .._values import Fields
-from . import _envelopes, _once, _revocations
+from . import _envelopes, _once, _reserve, _revocations, _work
 from ._bindings import broadcast_key
-from ._store import commit, queue_name, run, transaction
+from ._store import commit, is_full, run, transaction
 from ._topology import Topology
+
+if TYPE_CHECKING:
+    from ._transport import Transport
 
 # Listeners read broadcasts from the history. A nearer deadline would make an idle cluster write more entries.
 _BROADCAST_TTL = "1h"
@@ -32,9 +38,10 @@ class _Unanswered(NamedTuple):
 _unanswered: ContextVar[_Unanswered | None] = ContextVar("concord_unanswered", default=None)
 
 
-def publish(client: Client, topology: Topology, message: Fields, exchange: str, routing_key: str) -> None:
+def publish(transport: Transport, message: Fields, exchange: str, routing_key: str) -> None:
     try:
-        _publish(client, topology, message, exchange, routing_key)
+        with contextlib.suppress(_work.Returned):
+            _publish(transport, message, exchange, routing_key)
     except Error as error:
         # Celery would repeat a heartbeat without end, and could not stop meanwhile. The next one replaces it.
         if not (routing_key in _HEARTBEATS and message["headers"].keys() == {"hostname"}):
@@ -42,26 +49,49 @@ def publish(client: Client, topology: Topology, message: Fields, exchange: str, 
         log.debug("the event %s is dropped: %s", routing_key, error)
 
 
-def _publish(client: Client, topology: Topology, message: Fields, exchange: str, routing_key: str) -> None:
+def _publish(transport: Transport, message: Fields, exchange: str, routing_key: str) -> None:
+    client, topology, headers = transport.store, transport.topology, message["headers"]
     if message["properties"].get("priority"):
         _warn_of_priorities()
     envelope = _envelopes.encode(message, exchange, routing_key)
-    task_id = _envelopes.task_id(message["headers"])
+    task_id = _envelopes.task_id(headers)
     queues, has_listeners = _destinations(topology, exchange, routing_key, task_id)
-    _revocations.store(client, _revocations.revoked_by(message, exchange))
-    steps = _job_steps(envelope, queues, task_id, _envelopes.due_time(message["headers"]))
-    if has_listeners:
-        steps.append({"put": {"key": broadcast_key(exchange), "value": envelope, "ttl": _BROADCAST_TTL}})
+    transport.revocations.store(_revocations.revoked_by(message, exchange))
+    steps = _job_steps(transport, envelope, queues, task_id, _envelopes.due_time(headers))
+    key = broadcast_key(topology.root, exchange) if has_listeners else None
+    if key:
+        steps.append({"put": {"key": key, "value": envelope, "ttl": _BROADCAST_TTL}})
     if not steps:
         return
-    if task_id is None:
-        run(transaction(client, {"success": steps}))
-        return
+    if task_id is not None:
+        write = functools.partial(_write_task, client, steps, envelope)
+        _work.begin(
+            client, write, len(envelope["message"]), headers.get("group"), is_retry=bool(headers.get("retries"))
+        )
+    elif queues and _is_reply(message):
+        _work.proceed(client, lambda: run(transaction(client, {"success": steps})))
+    else:
+        try:
+            run(transaction(client, {"success": steps}))
+        except Error as error:
+            if not (is_full(error) and key and not queues and _reserve.broadcast(client, key, envelope)):
+                raise
+
+
+def _is_reply(message: Fields) -> bool:
+    """Whether the backend `rpc://` sends the result of the running task."""
+    work = _work.current()
+    return work is not None and message["properties"].get("correlation_id") == work.request.id
+
+
+def _write_task(client: Client, steps: list[Fields], envelope: Fields) -> None:
     with _once.guarded(client, steps) as body:
         if "compare" in body:
             commit(client, body)
-        else:
-            _send_task(transaction(client, body), envelope)
+            return
+    _send_task(transaction(client, body), envelope)
+    if work := _work.current():
+        work.note_sent()
 
 
 def _destinations(topology: Topology, exchange: str, routing_key: str, task_id: str | None) -> tuple[set[str], bool]:
@@ -76,12 +106,15 @@ def _destinations(topology: Topology, exchange: str, routing_key: str, task_id: 
     return {it.queue for it in bindings if it not in listeners}, bool(listeners)
 
 
-def _job_steps(envelope: Fields, queues: set[str], task_id: str | None, due: float | None) -> list[Fields]:
+def _job_steps(
+    transport: Transport, envelope: Fields, queues: set[str], task_id: str | None, due: float | None
+) -> list[Fields]:
+    names = [transport.topology.jobs_of(queue) for queue in sorted(queues)]
     if task_id is None or due is None or not queues:
-        return [{"enqueue": {"queue": queue_name(queue), "value": envelope}} for queue in sorted(queues)]
+        return [{"enqueue": {"queue": name, "value": envelope}} for name in names]
     job = {"value": envelope, "at": max(encode_time(due), 0)}
-    jobs = [{"enqueue": {"queue": queue_name(queue), **job}} for queue in sorted(queues)]
-    return jobs + _revocations.steps_for_delay(task_id, due)
+    jobs = [{"enqueue": {"queue": name, **job}} for name in names]
+    return jobs + transport.revocations.steps_for_delay(task_id, due)
 
 
 def _send_task(call: Call, envelope: Fields) -> None:

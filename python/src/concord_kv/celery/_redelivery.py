@@ -2,8 +2,10 @@
 
 The store counts a crash for all jobs of a lost worker, also for those that were only prefetched. A new job has no
 crashes. In their place, a redelivered task has a key while it runs. If that key is left, its start was lost.
+Tasks that have lost several starts run in smaller groups, and at last alone, so that only the one at fault dies.
 """
 
+import random
 from collections.abc import Callable
 
 from .._client import Client
@@ -17,10 +19,12 @@ from .._values import Fields
 from . import _envelopes
 from ._store import PREFIX, commit, encode_ttl
 
-# The property of a redelivered message that names its key.
-START_PROPERTY = "concord_start"
 # The first start of a task is not recorded, so this allows five.
 _LOST_STARTS_MAX = 4
+# By their lost starts, how many suspects a channel holds at once.
+_GROUP_SIZES = {2: 4, 3: 1}
+# A suspect that does not fit returns to its queue for this long, so that another worker can take it.
+_SUSPECT_PAUSE_SECONDS = (0.5, 3)
 _START_TTL = encode_ttl(7 * 86400)
 _DEATH = f"has lost its process {_LOST_STARTS_MAX} times after a redelivery"
 
@@ -52,6 +56,54 @@ def _record(client: Client, step: Fields) -> None:
 def has_crashed(claim: Claim) -> bool:
     """A consumer never reports a failure, so only the loss of one counts an attempt."""
     return claim.attempt > 1
+
+
+class Suspects:
+    """The tasks of a channel that have lost their process repeatedly."""
+
+    def __init__(self) -> None:
+        self._group_sizes: dict[Claim, int] = {}
+
+    async def admit(self, claim: Claim) -> bool:
+        """Returns false if the job is back in its queue, because it must not run beside the suspects that are held."""
+        size = _GROUP_SIZES.get(claim.value["lost_starts"]) if _envelopes.is_envelope(claim.value) else None
+        if size is None:
+            return True
+        self._group_sizes = {it: most for it, most in self._group_sizes.items() if it.token in it.lease.claims}
+        if len(self._group_sizes) < min([size, *self._group_sizes.values()]):
+            self._group_sizes[claim] = size
+            return True
+        await ends.report(claim.lease.client.driver, claim, ends.snooze(random.uniform(*_SUSPECT_PAUSE_SECONDS)))
+        return False
+
+
+async def give_back(claims: list[Claim]) -> None:
+    """Returns jobs of one lease that no consumer has seen. They keep their position, which a snooze would lose."""
+    plain = [claim for claim in claims if _envelopes.is_envelope(claim.value) and not has_crashed(claim)]
+    if plain and await _enqueue_again(plain):
+        claims = [claim for claim in claims if claim not in plain]
+    elif len(plain) > 1:
+        # One of them may have been cancelled.
+        for claim in claims:
+            await give_back([claim])
+        return
+    for claim in claims:
+        await ends.report(claim.lease.client.driver, claim, ends.snooze(0))
+
+
+async def _enqueue_again(claims: list[Claim]) -> bool:
+    lease = claims[0].lease
+    jobs = [{"enqueue": {"queue": lease.queue, "value": it.value, "at": round(it.due * 1000)}} for it in claims]
+    body = {"claim": claims[0].token, "also": [claim.token for claim in claims[1:]], "success": jobs}
+    try:
+        if not lease.scope.is_over():
+            await lease.send_end(lease.client.driver, "complete", body, claims[0].may_last)
+    except Error as error:
+        if not error.may_have_written:
+            return False
+    for claim in claims:
+        claim.forget()
+    return True
 
 
 async def requeue(claim: Claim, keeps_place: bool) -> bool:

@@ -7,14 +7,13 @@ from typing import Any, NamedTuple
 from .._client import Client
 from .._drivers.threads import Threads, finish
 from .._errors import Error
-from .._operations import watches
+from .._operations import keys, watches
 from .._operations.outages import Outage, is_outage
 from .._times import steady_clock
 from .._transport.messages import Request
 from .._values import Fields, decode_value
 from ._store import run
 
-_READ_KEYS_MAX = 500
 # A read gets this long to answer, also if less of the caller's timeout is left.
 _ANSWER_SECONDS_MIN = 2
 
@@ -28,16 +27,15 @@ class Change(NamedTuple):
 
 def read(client: Client, wanted: list[str], timeout: float | None = None) -> tuple[dict[str, Fields], int]:
     """Returns the existing records, and a revision from which a watch misses no change of them."""
-    records: dict[str, Fields] = {}
     revisions = []
-    for start in range(0, len(wanted), _READ_KEYS_MAX):
-        part = wanted[start : start + _READ_KEYS_MAX]
+
+    async def read_part(part: list[str]) -> Fields:
         request = Request("POST", "/kv/bulk/get", {"keys": part}, timeout=timeout, fails_fast=timeout is None)
-        call = client.call(request)
-        answer = run(call) if timeout is None else finish(call.run())
-        records.update({key: record for key, record in answer["results"].items() if record})
+        answer = run(client.call(request)) if timeout is None else await client.send(request)
         revisions.append(answer["revision"])
-    return records, min(revisions, default=0)
+        return answer
+
+    return finish(keys.find_many(wanted, read_part)), min(revisions, default=0)
 
 
 class Waiter:

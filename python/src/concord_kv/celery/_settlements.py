@@ -16,7 +16,8 @@ from . import _redelivery
 
 
 class _Return(NamedTuple):
-    claim: Claim
+    # A redelivery has one. Others are of one lease.
+    claims: list[Claim]
     is_redelivery: bool
     keeps_place: bool
 
@@ -43,12 +44,12 @@ class Settlements:
 
     def requeue(self, claim: Claim, keeps_place: bool) -> None:
         self._note_pending()
-        self._returns.put_nowait(_Return(claim, is_redelivery=True, keeps_place=keeps_place))
+        self._returns.put_nowait(_Return([claim], is_redelivery=True, keeps_place=keeps_place))
 
-    def give_back(self, claim: Claim) -> None:
-        """Returns a job that no consumer has seen."""
-        self._note_pending()
-        self._returns.put_nowait(_Return(claim, is_redelivery=False, keeps_place=False))
+    def give_back(self, claims: list[Claim]) -> None:
+        """Returns jobs of one lease that no consumer has seen."""
+        self._note_pending(len(claims))
+        self._returns.put_nowait(_Return(claims, is_redelivery=False, keeps_place=True))
 
     def flush(self) -> None:
         """Waits for all reports, but not beyond a timeout without progress."""
@@ -64,9 +65,9 @@ class Settlements:
         self._completions.close()
         self._returns.put_nowait(None)
 
-    def _note_pending(self) -> None:
+    def _note_pending(self, count: int = 1) -> None:
         with self._changed:
-            self._pending += 1
+            self._pending += count
 
     def _note_reported(self, claims: list[Claim]) -> None:
         with self._changed:
@@ -78,13 +79,16 @@ class Settlements:
             try:
                 await self._return(job)
             finally:
-                self._note_reported([job.claim])
+                self._note_reported(job.claims)
 
     async def _return(self, job: _Return) -> None:
-        if job.claim.lease.scope.is_over():
+        claim = job.claims[0]
+        if claim.lease.scope.is_over():
             return
-        if not (job.is_redelivery and await _redelivery.requeue(job.claim, job.keeps_place)):
-            await ends.report(self._driver, job.claim, ends.snooze(0))
+        if not job.is_redelivery:
+            await _redelivery.give_back(job.claims)
+        elif not await _redelivery.requeue(claim, job.keeps_place):
+            await ends.report(self._driver, claim, ends.snooze(0))
 
 
 _all: weakref.WeakSet[Settlements] = weakref.WeakSet()

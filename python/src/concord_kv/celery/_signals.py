@@ -6,8 +6,9 @@ from celery import VERSION, signals
 from celery.concurrency.thread import TaskPool as ThreadPool
 
 from .._client import Client
-from ._redelivery import START_PROPERTY, record_end, record_start
-from ._store import client_of
+from .._redis_options import report
+from ._envelopes import START_PROPERTY
+from ._redelivery import record_end, record_start
 
 
 def _start_of(task: Any) -> tuple[Client, str] | None:
@@ -15,7 +16,7 @@ def _start_of(task: Any) -> tuple[Client, str] | None:
     if not name:
         return None
     transport = task.app.connection_for_read().transport
-    return (client_of(transport.uri()), name) if transport.driver_type == "concord" else None
+    return (transport.open_store(), name) if transport.driver_type == "concord" else None
 
 
 def _on_start(task: Any, **_: Any) -> None:
@@ -29,6 +30,22 @@ def _on_end(task: Any, **_: Any) -> None:
         record_end(*start)
 
 
+def _include_in_children(sender: Any, **_: Any) -> None:
+    """A spawned child creates no transport, so nothing else would import this module there."""
+    conf = sender.app.conf
+    if __name__ not in conf.include:
+        conf.include = (*conf.include, __name__)
+
+
+def _on_ready(sender: Any, **_: Any) -> None:
+    if sender.conninfo.transport.driver_type == "concord":
+        # Its import makes `has_worker` true.
+        from . import _starts
+
+        _starts.guard(sender)
+        report("settings", [name for name in ["worker_disable_prefetch"] if sender.app.conf.get(name)])
+
+
 def _send_events_singly(sender: Any, **_: Any) -> None:
     """Before 5.7, Celery drops the events that a thread buffers while the buffer is being published."""
     if isinstance(sender.pool, ThreadPool) and sender.conninfo.transport.driver_type == "concord":
@@ -37,5 +54,7 @@ def _send_events_singly(sender: Any, **_: Any) -> None:
 
 if VERSION < (5, 7):
     signals.task_received.connect(_send_events_singly, weak=False)
+signals.worker_init.connect(_include_in_children, weak=False)
+signals.worker_ready.connect(_on_ready, weak=False)
 signals.task_prerun.connect(_on_start, weak=False)
 signals.task_postrun.connect(_on_end, weak=False)

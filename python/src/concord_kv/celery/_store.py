@@ -5,6 +5,8 @@ import functools
 import sys
 import time
 from collections.abc import Iterator
+from typing import Any
+from urllib.parse import urlencode
 
 from kombu.exceptions import OperationalError
 
@@ -18,6 +20,7 @@ from .._operations.outages import Outage
 from .._times import LONGEST_SECONDS, encode_duration
 from .._transport.call import Call
 from .._transport.messages import Request
+from .._transport.server import Certificates
 from .._values import Fields
 
 PREFIX = "@celery:"
@@ -30,8 +33,8 @@ class Unreachable(OperationalError):
 
 
 @functools.lru_cache(maxsize=8)
-def client_of(uri: str) -> Client:
-    return Client(_settings.of_uri(uri), Threads())
+def client_of(uri: str, certificates: Certificates | None) -> Client:
+    return Client(_settings.of_uri(uri, certificates), Threads())
 
 
 def queue_name(name: str) -> str:
@@ -44,11 +47,19 @@ def encode_ttl(seconds: float) -> str:
     return encode_duration(min(seconds, LONGEST_SECONDS))
 
 
-def is_in_task() -> bool:
-    """Whether a worker of Celery is running a task in this thread."""
+def running_task() -> Any:
+    """Returns the task that a worker of Celery is running in this thread, or `None`."""
     state = sys.modules.get("celery._state")
     task = state and state.get_current_worker_task()
-    return bool(task and not task.request.is_eager)
+    return task if task and not task.request.is_eager else None
+
+
+def is_in_task() -> bool:
+    return running_task() is not None
+
+
+def is_full(error: Error) -> bool:
+    return error.code == "quota_exceeded"
 
 
 def is_too_large(error: Error) -> bool:
@@ -84,6 +95,10 @@ def run(call: Call, waits: bool = False) -> Fields:
 
 def read(client: Client, path: str) -> Fields:
     return run(client.call(Request("GET", path, fails_fast=True)))
+
+
+def count_keys(client: Client, prefix: str) -> int:
+    return int(read(client, f"/kv?count_only&{urlencode({'prefix': prefix})}")["count"])
 
 
 def transaction(client: Client, body: Fields) -> Call:

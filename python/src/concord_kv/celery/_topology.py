@@ -3,6 +3,7 @@
 import contextlib
 import os
 import threading
+from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from kombu.exceptions import ChannelError
@@ -20,10 +21,8 @@ from .._transport.messages import Request
 from .._values import Fields
 from . import _bindings
 from ._bindings import EXCHANGE_TYPES, Binding
-from ._store import commit, run
-
-# A full store grants no longer lease.
-_LEASE_SECONDS_MAX = 600
+from ._reserve import LEASE_SECONDS_MAX
+from ._store import PREFIX, commit, is_full, queue_name, run
 
 
 class QueueOptions(NamedTuple):
@@ -40,8 +39,9 @@ class QueueOptions(NamedTuple):
 class _BindingLease(Lease):
     """Keeps the bindings that end with their connection. If the lease has ended, it writes them with a new one."""
 
-    def __init__(self, client: Client, ttl: float) -> None:
+    def __init__(self, client: Client, root: str, ttl: float) -> None:
         super().__init__(client, native_threads(), "the bindings of a connection", "", round(ttl * 1000), 0)
+        self._root = root
         self.bindings: set[Binding] = set()
         self._id = 0
         self._is_complete = True
@@ -82,7 +82,7 @@ class _BindingLease(Lease):
 
     def _key(self, binding: Binding) -> str:
         """A full store takes a key that ends with its lease, as it does for locks."""
-        return f"{binding.key()}#{self._id:016x}"
+        return f"{binding.key(self._root)}#{self._id:016x}"
 
     def _puts(self) -> Fields:
         puts = [{"key": self._key(it), "value": it.value(), "lease": self._id} for it in self.bindings.copy()]
@@ -90,9 +90,13 @@ class _BindingLease(Lease):
 
 
 class Topology:
-    def __init__(self, client: Client, ttl: float) -> None:
+    def __init__(self, client: Client, prefix: str, ttl: float) -> None:
+        """`prefix` separates applications that share a store."""
+        self.prefix = prefix
+        # The start of the keys of bindings, broadcasts and revocations.
+        self.root = PREFIX + prefix
         self._client = client
-        self._ttl = min(ttl, _LEASE_SECONDS_MAX)
+        self._ttl = min(ttl, LEASE_SECONDS_MAX)
         self._exchanges: dict[str, str] = {}
         self._queues: dict[str, QueueOptions] = {}
         self._bindings: set[Binding] = set()
@@ -100,6 +104,10 @@ class Topology:
         # For each queue and exchange, the revision after which broadcasts are new. Replies can precede their consumer.
         self._positions: dict[tuple[str, str], int] = {}
         self._locks: dict[int, threading.RLock] = {}
+
+    def jobs_of(self, queue: str) -> str:
+        """Returns the name that a queue has in the store."""
+        return queue_name(self.prefix + queue)
 
     def declare_exchange(self, exchange: str, type: str) -> None:
         if type not in EXCHANGE_TYPES:
@@ -128,7 +136,7 @@ class Topology:
         self._bindings -= own
         self._end_leased(own)
         if not self._queues.get(queue, QueueOptions()).auto_deletes:
-            self._delete([key for key, binding in _bindings.stored(self._client, exchange) if is_meant(binding)])
+            self._delete([key for key, binding in self._stored(exchange) if is_meant(binding)])
         if exchange is None:
             self._queues.pop(queue, None)
 
@@ -136,19 +144,18 @@ class Topology:
         own = {binding for binding in self._bindings.copy() if binding.exchange == exchange}
         self._bindings -= own
         self._end_leased(own)
-        self._delete([key for key, _ in _bindings.stored(self._client, exchange)])
+        self._delete([key for key, _ in self._stored(exchange)])
 
     def route(self, exchange: str, routing_key: str) -> list[Binding]:
         """If a restore has removed a binding, a task still goes to the queue that this connection has declared."""
-        found = [binding for _, binding in _bindings.stored(self._client, exchange) if binding.matches(routing_key)]
+        found = [binding for _, binding in self._stored(exchange) if binding.matches(routing_key)]
         own = (binding for binding in self._bindings.copy() if binding.exchange == exchange)
         return found or [binding for binding in own if not binding.is_listener and binding.matches(routing_key)]
 
-    def repair(self, queue: str) -> None:
-        """Stores the bindings of a queue again that a restore has removed. After an error, the next call does that."""
-        if self._queues.get(queue, QueueOptions()).auto_deletes:
-            return
-        own = {binding.key(): binding for binding in self._bindings.copy() if binding.queue == queue}
+    def repair(self, queues: Collection[str]) -> None:
+        """Stores the bindings of queues again that a restore has removed. After an error, the next call does that."""
+        lasting = {queue for queue in queues if not self._queues.get(queue, QueueOptions()).auto_deletes}
+        own = {binding.key(self.root): binding for binding in self._bindings.copy() if binding.queue in lasting}
         with contextlib.suppress(Error):
             for key in own.keys() - finish(keys.get_many(self._client, list(own))).keys():
                 commit(self._client, {"success": [{"put": {"key": key, "value": own[key].value()}}]})
@@ -171,14 +178,17 @@ class Topology:
         if lease:
             finish(lease.release())
 
+    def _stored(self, exchange: str | None) -> Iterator[tuple[str, Binding]]:
+        return _bindings.stored(self._client, self.root, exchange)
+
     def _store(self, binding: Binding) -> bool:
         """Returns false if the store is full."""
-        key, value = binding.key(), binding.value()
+        key, value = binding.key(self.root), binding.value()
         body = {"compare": [{"key": key, "value": value}], "failure": [{"put": {"key": key, "value": value}}]}
         try:
             commit(self._client, body)
         except Error as error:
-            if error.code != "quota_exceeded":
+            if not is_full(error):
                 raise
             log.warning("the binding of the queue %r lasts only as long as this connection: %s", binding.queue, error)
             return False
@@ -197,7 +207,7 @@ class Topology:
         with self._lock():
             if self._lease is None or self._lease.scope.is_over():
                 self._positions.clear()
-                self._lease = _BindingLease(self._client, self._ttl)
+                self._lease = _BindingLease(self._client, self.root, self._ttl)
                 self._lease.start()
             if binding not in self._lease.bindings or place not in self._positions:
                 self._positions.setdefault(place, self._lease.add(binding))

@@ -9,21 +9,24 @@ from typing import Any
 from kombu.transport import base
 
 from .._client import Client
-from .._times import seconds, steady_clock
-from . import _uris
+from .._times import seconds
+from . import _options, _uris
 from ._bindings import EXCHANGE_TYPES
 from ._channel import Channel
 from ._inbox import Inbox
-from ._store import Unreachable, check_access, client_of, kombu_errors
+from ._revocations import Revocations
+from ._store import Unreachable, check_access, kombu_errors
 from ._topology import Topology
 
 _TTL_SECONDS_DEFAULT = 60
-# After this time, the event loop gets its turn, for example to pass on acknowledgements.
-_DELIVERY_SECONDS = 0.002
 
 
 class Transport(base.Transport):
-    """Uses Concord as a broker. Its only option is `ttl`: the seconds after which the tasks of a lost worker return."""
+    """Uses Concord as a broker.
+
+    Its own option is `ttl`: the seconds after which the tasks of a lost worker return. Of the options for Redis, it
+    obeys `global_keyprefix` and `queue_order_strategy`. It logs the names of those that have no effect.
+    """
 
     can_parse_url = True
     driver_type = driver_name = "concord"
@@ -33,7 +36,9 @@ class Transport(base.Transport):
 
     store: Client
     topology: Topology
+    revocations: Revocations
     ttl: float
+    queue_order: str
 
     def __init__(self, client: Any, **options: Any) -> None:
         """`client` is kombu's `Connection`."""
@@ -46,11 +51,16 @@ class Transport(base.Transport):
         self._inbox: Inbox | None = None
         self._hub: Any = None
         self._pid = os.getpid()
+        _options.report_transport(client)
         if "celery" in sys.modules:
             from . import _signals  # noqa: F401
 
     def uri(self) -> str:
         return _uris.with_token(_uris.restore(self.client.hostname), self.client.password)
+
+    def open_store(self) -> Client:
+        """Sends no request."""
+        return _options.open_store(self.uri(), "broker_use_ssl", self.client.ssl)
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         return self.uri() if include_password else _uris.masked(self.uri(), mask)
@@ -69,10 +79,13 @@ class Transport(base.Transport):
             raise ValueError("the transport option ttl must be positive")
         if len(set(self.client.alt)) > 1:
             raise ValueError("name all nodes in one URI, such as concord://a:4000,b:4000")
-        self.store = client_of(self.uri())
+        prefix = _options.key_prefix(self.client)
+        self.queue_order = _options.queue_order(self.client)
+        self.store = self.open_store()
         with kombu_errors(self.store):
             check_access(self.store)
-        self.topology = Topology(self.store, self.ttl)
+        self.topology = Topology(self.store, prefix, self.ttl)
+        self.revocations = Revocations(self.store, self.topology.root)
         return self
 
     def close_connection(self, connection: object) -> None:
@@ -93,6 +106,10 @@ class Transport(base.Transport):
         with contextlib.suppress(ValueError):
             self._channels.remove(channel)
 
+    def are_leases_alive(self) -> bool:
+        """Whether no other worker can have the messages of its consumers."""
+        return all(channel.are_leases_alive() for channel in self._channels)
+
     def inbox(self) -> Inbox:
         """A connection that only publishes needs none. A forked child gets its own."""
         if self._inbox is None or self._pid != os.getpid():
@@ -106,15 +123,12 @@ class Transport(base.Transport):
     def register_with_event_loop(self, connection: object, loop: Any) -> None:
         inbox = self.inbox()
         self._hub = loop
-        loop.add_reader(inbox.descriptor, _deliver_some, inbox)
+        inbox.has_event_loop = True
+        loop.add_reader(inbox.descriptor, inbox.deliver_some)
 
     def unregister_from_event_loop(self, connection: object, loop: Any) -> None:
         if self._inbox and loop and self._inbox.descriptor in loop.readers:
             loop.remove(self._inbox.descriptor)
+        if self._inbox:
+            self._inbox.has_event_loop = False
         self._hub = None
-
-
-def _deliver_some(inbox: Inbox) -> None:
-    deadline = steady_clock() + _DELIVERY_SECONDS
-    while inbox.deliver_one(0) and steady_clock() < deadline:
-        pass

@@ -10,7 +10,7 @@ from .._errors import Error
 from .._log import log
 from .._operations import keys as key_operations
 from .._operations.conflicts import Conflict, until_committed
-from .._times import encode_duration
+from .._times import encode_duration, steady_clock
 from .._values import Fields, decode_value, encode_value
 from ._eviction import TooLarge, Write, Writer
 from ._tenant import NOTHING, Size, Tenant
@@ -26,6 +26,7 @@ _VALUE_BYTES_MAX = 47 << 20
 _BATCH = Size(keys=500, bytes=1 << 20)
 # One batch takes at most this share of the quota, so that it evicts only a part of the cache.
 _BATCH_SHARE = 4
+_LOG_SECONDS = 10
 
 Stored = int | bytes
 
@@ -62,42 +63,51 @@ class Entries:
 
     def __init__(self, client: Client, tenant: Tenant) -> None:
         self.tenant = tenant
-        self._client = client
+        self.client = client
         self._writer = Writer(client, tenant)
+        self._unlogged = 0
+        self._next_log = 0.0
+
+    def log_ignored(self, error: Error) -> None:
+        """In an outage, every request of the application has such errors."""
+        self._unlogged += 1
+        if steady_clock() >= self._next_log:
+            message = "IGNORE_EXCEPTIONS has turned %d errors of the cache %s into misses or lost writes: %s"
+            log.warning(message, self._unlogged, self.tenant.id, error)
+            self._unlogged, self._next_log = 0, steady_clock() + _LOG_SECONDS
 
     def key(self, name: str) -> str:
         """A name can have any length. That of a session is also a secret, while keys appear in logs and errors."""
         return self.tenant.prefix + hashlib.blake2s(name.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
 
     async def get(self, key: str) -> Any:
-        found = await key_operations.find(self._client, key)
+        found = await key_operations.find(self.client, key)
         return MISSING if found is None else _decode(key, decode_value(found))
 
     async def exists(self, key: str) -> bool:
-        return await key_operations.find(self._client, key) is not None
+        return await key_operations.find(self.client, key) is not None
 
     async def get_many(self, keys: list[str]) -> dict[str, Any]:
         values = {}
         for part in _parts(keys):
-            for key, stored in (await self._read(part)).items():
+            for key, stored in (await key_operations.get_many(self.client, part)).items():
                 if (value := _decode(key, stored)) is not MISSING:
                     values[key] = value
         return values
 
-    async def _read(self, keys: list[str]) -> dict[str, Any]:
-        try:
-            return await key_operations.get_many(self._client, keys)
-        except Error as error:
-            if error.code != "batch_too_large" or len(keys) == 1:
-                raise
-        middle = len(keys) // 2
-        return await self._read(keys[:middle]) | await self._read(keys[middle:])
-
     async def set_many(self, values: Mapping[str, Stored], ttl: float | None) -> list[str]:
         """Returns the keys whose values can never fit. Their old values are deleted, because they are outdated."""
-        failed = []
-        for batch in self._batches(values):
-            failed += await self._set(batch, ttl)
+        failed: list[str] = []
+        done = 0
+        try:
+            for batch in self._batches(values):
+                failed += await self._set(batch, ttl)
+                done += len(batch)
+        except Error as error:
+            if error.code == "quota_exceeded":
+                # Django's session engine only logs this error. A full store accepts a deletion.
+                await self.delete_many([*failed, *list(values)[done:]])
+            raise
         await self.delete_many(failed)
         return failed
 
@@ -156,7 +166,7 @@ class Entries:
                     # The value is pickled, or the sum needs more than 64 bits.
                     if error.code != "invalid_value":
                         raise
-            return await until_committed(self._client, lambda: self._add_here(key, delta))
+            return await until_committed(self.client, lambda: self._add_here(key, delta))
         except TooLarge:
             await self.delete(key)
             return MISSING
@@ -167,7 +177,7 @@ class Entries:
         return MISSING if results is None else _decode(key, decode_value(results[1]["get"]["records"][0]))
 
     async def _add_here(self, key: str, delta: Any) -> Any:
-        found = await key_operations.find(self._client, key)
+        found = await key_operations.find(self.client, key)
         if found is None or (value := _decode(key, decode_value(found))) is MISSING:
             return MISSING
         total = value + delta
@@ -178,24 +188,39 @@ class Entries:
             raise Conflict(key)
         return total
 
+    async def move(self, key: str, new_key: str) -> bool:
+        """Returns false if there is no such entry. It keeps its deadline."""
+        return await until_committed(self.client, lambda: self._move(key, new_key))
+
+    async def _move(self, key: str, new_key: str) -> bool:
+        found = await key_operations.find(self.client, key, "?with_ttl")
+        if found is None or _decode(key, stored := decode_value(found)) is MISSING:
+            return False
+        ttl = None if found.get("ttl_ms") is None else max(found["ttl_ms"], 1) / 1000
+        steps = [{"delete": {"key": key}}, key_operations.put_step(new_key, stored, ttl)]
+        unchanged = {"key": key, "mod_revision": found["mod_revision"]}
+        if await self._writer.commit(Write({key, new_key}, NOTHING, steps, [unchanged])) is None:
+            raise Conflict(key)
+        return True
+
     async def delete(self, key: str) -> bool:
-        return await key_operations.delete(self._client, key, None)
+        return await key_operations.delete(self.client, key, None)
 
     async def delete_many(self, keys: list[str]) -> None:
         for part in _parts(keys):
-            await self._client.write("POST", "/kv/bulk/delete", {"keys": part})
+            await self.client.write("POST", "/kv/bulk/delete", {"keys": part})
 
     async def clear(self) -> None:
         # The store refuses an id whose prefix has other uses, such as `lock`.
         await self.tenant.check()
+        everything = {"success": self._writer.all_but(())}
         try:
-            await self._delete_prefix(self.tenant.prefix)
+            await self.client.write("POST", "/txn", everything)
         except Error as error:
             if error.code != "batch_too_large":
                 raise
             for digit in "0123456789abcdef":
-                await self._delete_prefix(self.tenant.prefix + digit)
-            await self._delete_prefix(self.tenant.prefix)
-
-    async def _delete_prefix(self, prefix: str) -> None:
-        await self._client.write("POST", "/txn", {"success": [{"delete": {"prefix": prefix}}]})
+                await self.client.write(
+                    "POST", "/txn", {"success": [{"delete": {"prefix": self.tenant.prefix + digit}}]}
+                )
+            await self.client.write("POST", "/txn", everything)

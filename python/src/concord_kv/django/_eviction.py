@@ -6,14 +6,15 @@ result of the whole. So no other writer can take that room, and a write that sti
 
 import math
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
 from .._client import Client
+from .._drivers import Operation, T
 from .._errors import Error
 from .._values import Fields
-from ._tenant import Size, Tenant
+from ._tenant import NOTHING, Size, Tenant
 
 # An eviction also makes room for the next writes: this share of the entries, up to a number.
 _SPARE_SHARE = 100
@@ -27,6 +28,8 @@ _VICTIMS_MAX = 2000
 _SHRINK_ROUNDS_MAX = 10
 # The store counts a value after its compression, so the first attempt assumes this ratio.
 _COMPRESSION = 4
+# Other writers can take the room that an eviction has made for a lock.
+_LOCK_EVICTIONS_MAX = 10
 _STORE_QUOTA = "bytes of the store"
 
 
@@ -62,6 +65,19 @@ class Writer:
                 raise
             return await self._evict_for(write, error)
 
+    async def with_room(self, request: Callable[[], Operation[T]]) -> T:
+        """For a request that cannot carry its evictions, as that for a lock."""
+        if self._tenant.needs_check(NOTHING):
+            await self._shrink(await self._tenant.check(), ())
+        for evictions in range(_LOCK_EVICTIONS_MAX):
+            try:
+                return await request()
+            except Error as error:
+                if error.code != "quota_exceeded" or _is_of_store(error):
+                    raise
+            await self._evict(2**evictions, ())
+        return await request()
+
     async def _evict_for(self, write: Write, refusal: Error) -> list[Fields] | None:
         """Each attempt doubles the evictions, and the last one has all other entries. So it ends after 20 or so."""
         usage = await self._tenant.check()
@@ -75,7 +91,7 @@ class Writer:
             if count - evicted > _VICTIMS_MAX:
                 raise refusal
             is_last = count >= usage.keys
-            evictions = self._all_but(write.keys) if is_last else await self._oldest(count - evicted, write.keys)
+            evictions = self.all_but(write.keys) if is_last else await self._oldest(count - evicted, write.keys)
             try:
                 return await self._send(write, evictions)
             except Error as error:
@@ -120,6 +136,7 @@ class Writer:
             sample += await self._list(self._tenant.prefix, start, size - len(sample))
         # A key that is not UTF-8 has no such field. Only the last attempt deletes it.
         others = [record for record in sample if "key" in record and record["key"] not in kept]
+        others = [record for record in others if not record["key"].startswith(self._tenant.locks[0])]
         others.sort(key=lambda record: record["mod_revision"])
         return [{"delete": {"key": record["key"]}} for record in others[:count]]
 
@@ -128,11 +145,11 @@ class Writer:
         records: list[Fields] = page["items"]
         return records
 
-    def _all_but(self, kept: Collection[str]) -> list[Fields]:
-        """Returns steps that delete the ranges between some keys."""
-        ordered = sorted(kept)
-        starts = [self._tenant.prefix, *(key + "\0" for key in ordered)]
-        ends = [*ordered, self._tenant.end]
+    def all_but(self, kept: Collection[str]) -> list[Fields]:
+        """Returns steps that delete the ranges between some keys and the locks."""
+        ordered = sorted([self._tenant.locks, *((key, key + "\0") for key in kept)])
+        starts = [self._tenant.prefix, *(end for _, end in ordered)]
+        ends = [*(start for start, _ in ordered), self._tenant.end]
         return [{"delete": {"start": start, "end": end}} for start, end in zip(starts, ends, strict=True)]
 
 

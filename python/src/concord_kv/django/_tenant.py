@@ -49,15 +49,19 @@ NOTHING = Size(0, 0)
 class Tenant:
     """Threads share it without a lock. A race only repeats a request, or delays a check by one write."""
 
-    def __init__(self, client: Client, id: str, max_bytes: int | None) -> None:
+    def __init__(self, client: Client, id: str, max_bytes: int | None, all_bytes: int) -> None:
+        """`all_bytes` is the sum of `MAX_BYTES` of the caches that the application has in this store."""
         self.id = id
         self.prefix = f"{id}:"
         # The first key after those with the prefix.
         self.end = f"{id};"
+        # The keys of its locks, which are no entries.
+        self.locks = (f"{id}:lock:", f"{id}:lock;")
         # As of the last check.
         self.quota = NOTHING
         self._client = client
         self._max_bytes = max_bytes
+        self._all_bytes = all_bytes
         self._written = NOTHING
         self._next_check = 0.0
         self._next_resize = 0.0
@@ -158,11 +162,15 @@ class Tenant:
             return _quota_of(self._max_bytes or _DEFAULT_BYTES_MAX)
         if self._max_bytes is None:
             return _quota_of(min(limit // _DEFAULT_SHARE_OF_STORE, _DEFAULT_BYTES_MAX))
-        # With what the store adds to each record, a larger cache could fill it.
-        most = limit // 2
+        # With what the store adds to each record, larger caches could fill it.
+        most = max(limit // 2 * self._max_bytes // self._all_bytes, 1)
         if self._max_bytes > most and not self._has_warned_of_size:
             self._has_warned_of_size = True
-            log.warning("MAX_BYTES exceeds half of the store's limit, so the cache %s gets %d bytes", self.id, most)
+            log.warning(
+                "MAX_BYTES exceeds half of the store's limit, with that of other caches, so %s gets %d bytes",
+                self.id,
+                most,
+            )
         return _quota_of(min(self._max_bytes, most))
 
     def _create_command(self, quota: Size) -> str:

@@ -1,35 +1,33 @@
 """A cache for Django: set `BACKEND` to `"concord_kv.django.cache.Cache"`, and `LOCATION` to the URI of a store.
 
-Its keys belong to a tenant, whose quota bounds it. Errors of the store pass, so an outage never looks like a miss.
+Its keys belong to a tenant, whose quota bounds it. An outage raises an error, unless `IGNORE_EXCEPTIONS` is set.
 """
 
 import functools
-import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
 from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, MEMCACHE_MAX_KEY_LENGTH, BaseCache
-from django.core.exceptions import ImproperlyConfigured
 
-from .. import _settings
 from .._client import Client
 from .._drivers import Driver, Operation, T
 from .._drivers.threads import Threads, finish
 from .._errors import Error
+from .._operations.outages import is_outage
 from .._times import LONGEST_SECONDS, seconds
 from .._transport.call import Call
 from .._transport.messages import Request
 from .._transport.scope import Scope
+from ._configuration import Configuration, ignores_exceptions, register_check, report_options, report_settings
 from ._entries import MISSING, Entries, encode
+from ._locks import Lock
 from ._tenant import Tenant
 
 __all__ = ["Cache"]
 
-_TENANT_DEFAULT = "django-cache"
-_is_tenant_id = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,120}").fullmatch
-_MAX_BYTES = range(1024, 2**63)
+register_check()
 
 
 class _PatientClient(Client):
@@ -41,46 +39,41 @@ class _PatientClient(Client):
 
 
 @functools.lru_cache(maxsize=64)
-def _open(uri: str, tenant_id: str, max_bytes: int | None) -> Entries:
+def _open(configuration: Configuration) -> Entries:
     """Django makes a `Cache` for each thread, greenlet or request. They share their connections."""
-    try:
-        client = _PatientClient(_settings.of_uri(uri), Threads(), fails_fast=True)
-    except ValueError as error:
-        raise ImproperlyConfigured(f"LOCATION of the cache: {error}") from None
-    return Entries(client, Tenant(client, tenant_id, max_bytes))
+    client = _PatientClient(configuration.store(), Threads(), fails_fast=True)
+    report_settings()
+    quotas = {it.tenant: it.max_bytes or 0 for it in [*configuration.neighbours().values(), configuration]}
+    return Entries(client, Tenant(client, configuration.tenant, configuration.max_bytes, sum(quotas.values())))
 
 
 class Cache(BaseCache):
     """Stores each entry under one key. Django documents the methods.
 
     Args:
-        location: The URI of the store.
-        params: The settings of the cache. Its `OPTIONS` are `TENANT` and `MAX_BYTES`. Others are ignored.
+        location: The URI of the store, or a list with the URIs of its nodes.
+        params: The settings of the cache. Its `OPTIONS` are `TENANT`, `MAX_BYTES` and `IGNORE_EXCEPTIONS`. It logs the
+            names of others.
     """
 
-    def __init__(self, location: str, params: dict[str, Any]) -> None:
+    def __init__(self, location: str | Sequence[str], params: dict[str, Any]) -> None:
         super().__init__(params)
-        options = params.get("OPTIONS", {})
-        tenant_id = options.get("TENANT", _TENANT_DEFAULT)
-        max_bytes = options.get("MAX_BYTES")
-        if not isinstance(location, str):
-            raise ImproperlyConfigured('LOCATION of the cache must be one URI, such as "concord://a:4000,b:4000"')
-        if not isinstance(tenant_id, str) or not _is_tenant_id(tenant_id):
-            raise ImproperlyConfigured(
-                "TENANT of the cache must have 1 to 121 of the characters A-Z a-z 0-9 _ - . @, "
-                "and begin with a letter or digit"
-            )
-        if max_bytes is not None and (type(max_bytes) is not int or max_bytes not in _MAX_BYTES):
-            raise ImproperlyConfigured(f"MAX_BYTES of the cache must be an int of at least {_MAX_BYTES.start}")
-        self._entries = _open(location, tenant_id, max_bytes)
+        self._entries = _open(Configuration.of(location, params))
+        self._ignores_exceptions = ignores_exceptions(params)
+        report_options(params)
 
-    def _run(self, operation: Operation[T]) -> T:
+    def _run(self, operation: Operation[T], ignored: Any = None) -> T:
+        """Returns `ignored` for an error that `IGNORE_EXCEPTIONS` covers."""
         try:
             return finish(operation)
         except Error as error:
             if error.code == "forbidden":
                 raise self._entries.tenant.explain(error) from None
-            raise
+            if not (self._ignores_exceptions and (is_outage(error) or error.code == "quota_exceeded")):
+                raise
+            self._entries.log_ignored(error)
+            result: T = ignored
+            return result
 
     def _key(self, key: Any, version: int | None) -> str:
         return self._entries.key(self.make_and_validate_key(key, version))
@@ -104,12 +97,12 @@ class Cache(BaseCache):
         return None if timeout > LONGEST_SECONDS else seconds(float(max(timeout, 0)))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
-        value = self._run(self._entries.get(self._key(key, version)))
+        value = self._run(self._entries.get(self._key(key, version)), MISSING)
         return default if value is MISSING else value
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = {self._key(key, version): key for key in keys}
-        return {names[key]: value for key, value in self._run(self._entries.get_many(list(names))).items()}
+        return {names[key]: value for key, value in self._run(self._entries.get_many(list(names)), {}).items()}
 
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         self._set([(key, value)], timeout, version)
@@ -125,13 +118,13 @@ class Cache(BaseCache):
         if ttl == 0:
             self._run(self._entries.delete_many(list(named)))
             return []
-        failed = self._run(self._entries.set_many({key: stored for key, (_, stored) in named.items()}, ttl))
+        failed = self._run(self._entries.set_many({key: stored for key, (_, stored) in named.items()}, ttl), named)
         return [named[key][0] for key in failed]
 
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         key, stored, ttl = self._key(key, version), encode(value), self.get_backend_timeout(timeout)
         if ttl == 0:
-            return not self._run(self._entries.exists(key))
+            return not self._run(self._entries.exists(key), True)
         return self._run(self._entries.add(key, stored, ttl))
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
@@ -143,6 +136,38 @@ class Cache(BaseCache):
         if total is MISSING:
             raise ValueError(f"Key '{key}' not found")
         return total
+
+    def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        """Unlike Django's own, it keeps the timeout."""
+        version = self.version if version is None else version
+        if self._run(self._entries.move(self._key(key, version), self._key(key, version + delta))) is False:
+            raise ValueError(f"Key '{key}' not found")
+        return version + delta
+
+    def lock(
+        self,
+        key: Any,
+        version: int | None = None,
+        timeout: float | None = None,
+        sleep: float = 0.1,
+        blocking: bool = True,
+        blocking_timeout: float | None = None,
+        thread_local: bool = True,
+    ) -> Lock:
+        """Returns a lock with `acquire`, `release`, `locked` and `owned`, which is also a context manager.
+
+        Args:
+            key: The name of the lock. It is no entry of the cache.
+            version: The version of the key.
+            timeout: The seconds after which the lock ends. Without it, the lock is held while its process lives.
+            sleep: Has no effect, because waiting clients queue in the store.
+            blocking: Whether `acquire` waits.
+            blocking_timeout: How long it waits. `None` is without limit.
+            thread_local: False lets another thread release the lock.
+        """
+        tenant = self._entries.tenant
+        name = f"{tenant.id}#{self._key(key, version).removeprefix(tenant.prefix)}"
+        return Lock(self._entries.client, tenant, name, timeout, blocking, blocking_timeout, thread_local)
 
     def delete(self, key: Any, version: int | None = None) -> bool:
         return self._run(self._entries.delete(self._key(key, version)))
@@ -158,6 +183,9 @@ class Cache(BaseCache):
 
     async def aincr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         return await sync_to_async(self.incr)(key, delta, version)
+
+    async def aincr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        return await sync_to_async(self.incr_version)(key, delta, version)
 
     async def aget_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         return await sync_to_async(self.get_many)(keys, version)

@@ -1,0 +1,75 @@
+"""How full the store is. New tasks are refused before its limit, so that workers have room to finish the others."""
+
+import functools
+from typing import NamedTuple
+
+from .._client import Client
+from .._errors import Error
+from .._log import log
+from .._times import steady_clock
+from ._store import read
+
+# The parts of the limit up to which tasks are accepted: new ones, and those of a running task or of a begun group.
+NEW_WORK = 7 / 8
+BEGUN_WORK = 15 / 16
+# A process reads the size again after this time, or when it has sent this part of the limit.
+_READ_SECONDS = 1
+_READ_PART = 256
+_REFUSED_SECONDS = 60
+
+
+class Size(NamedTuple):
+    data: int
+    limit: int
+
+
+class Room:
+    """Threads share it without a lock. A race only repeats a request, or delays one by a write."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._size: Size | None = None
+        self._sent = 0
+        self._next_read = 0.0
+        self._refused_until = 0.0
+
+    def read(self) -> Size | None:
+        """Returns `None` if the store has no limit, or does not tell this token."""
+        if steady_clock() < self._refused_until:
+            return None
+        try:
+            answer = read(self._client, "/cluster/limit")
+        except Error as error:
+            if error.code != "forbidden":
+                raise
+            if not self._refused_until:
+                log.warning(
+                    "the token may not read the size of the store, so tasks and results can fill it, and workers then "
+                    "wait for room: upgrade the server, and allow `read` for `@celery:*`"
+                )
+            answer, self._refused_until = {"limit_bytes": None}, steady_clock() + _REFUSED_SECONDS
+        size = Size(answer["data_bytes"], answer["limit_bytes"]) if answer["limit_bytes"] else None
+        self._size, self._sent, self._next_read = size, 0, steady_clock() + _READ_SECONDS
+        return size
+
+    def is_below(self, part: float, adding: int) -> bool:
+        """Whether the data is below a part of the limit. It counts the bytes of the write that follows."""
+        size = self._size
+        is_outdated = steady_clock() >= self._next_read
+        if is_outdated or (size and (self._sent > size.limit // _READ_PART or size.data >= size.limit * part)):
+            size = self.read()
+        self._sent += adding
+        return size is None or size.data < size.limit * part
+
+    def refusal(self) -> Error:
+        data, limit = self._size or (0, 0)
+        return Error(
+            "quota_exceeded",
+            f"the store has {data} of {limit} bytes, and keeps the rest for tasks that it has accepted: let workers "
+            "empty the queues, delete other data, or raise the limit with `concord cluster limit`",
+        )
+
+
+@functools.lru_cache(maxsize=8)
+def room_of(client: Client) -> Room:
+    return Room(client)
