@@ -19,17 +19,20 @@ from multiprocessing.synchronize import Barrier
 from typing import TypeVar
 
 import celery_processes as processes
+import kombu
 from celery import Task
 from celery_processes import Store
 from celery_tasks import adder
 from compare import PATIENCE
 from django_cache import compare_caches
 
-ROWS = ["tasks", "latency", "cache", "memory", "idle"]
+ROWS = ["tasks", "latency", "queues", "cache", "memory", "idle"]
 STORES = {"Concord": processes.new_concord, "Redis": processes.new_redis}
 PRODUCERS = 4
 WORKER_PROCESSES = 4
 WARM_UP_TASKS = 20
+QUEUES = 250
+QUEUED_MESSAGES = 100
 DAY = 86400
 FORK = multiprocessing.get_context("fork")
 T = TypeVar("T")
@@ -130,6 +133,41 @@ def compare_latency(options: argparse.Namespace) -> None:
         report("from delay to get", "ms", alternate(options.rounds, measurements), "at most 1.25")
 
 
+def send_to_queues(uri: str) -> None:
+    with kombu.Connection(uri) as connection:
+        producer = connection.Producer()
+        for number in range(QUEUED_MESSAGES):
+            queue = kombu.Queue(f"customer{number * QUEUES // QUEUED_MESSAGES}")
+            producer.publish(number, routing_key=queue.name, declare=[queue])
+
+
+def consumer_seconds(uri: str) -> float:
+    """Returns the processor time of a consumer of all queues, from its connection to the end of that."""
+    received = []
+    connection = kombu.Connection(uri)
+    # This imports the transport.
+    connection.connect()
+    started = time.process_time()
+    with connection:
+        queues = [kombu.Queue(f"customer{number}") for number in range(QUEUES)]
+        callbacks = [lambda body, message: (received.append(body), message.ack())]
+        with kombu.Consumer(connection.channel(), queues, callbacks=callbacks, prefetch_count=4):
+            while len(received) < QUEUED_MESSAGES:
+                connection.drain_events(timeout=PATIENCE)
+    assert sorted(received) == list(range(QUEUED_MESSAGES))
+    return time.process_time() - started
+
+
+def compare_queues(options: argparse.Namespace) -> None:
+    def measure(uri: str) -> float:
+        in_child(send_to_queues, uri)
+        return in_child(consumer_seconds, uri)
+
+    with processes.new_concord() as concord, processes.new_redis() as redis:
+        measurements = {"Concord": partial(measure, concord.uri), "Redis": partial(measure, redis.uri)}
+        report(f"consumer of {QUEUES} queues", "s", alternate(options.rounds, measurements), "at most 2")
+
+
 def compare_cache(options: argparse.Namespace) -> None:
     with processes.new_concord() as concord, processes.new_redis() as redis:
         compare_caches(concord.uri, redis.uri, options.rounds)
@@ -206,7 +244,8 @@ def main() -> None:
     options = parser.parse_args()
     if shutil.which("redis-server") is None:
         sys.exit("install redis-server")
-    for row, compare in {"tasks": compare_tasks, "latency": compare_latency, "cache": compare_cache}.items():
+    rows = {"tasks": compare_tasks, "latency": compare_latency, "queues": compare_queues, "cache": compare_cache}
+    for row, compare in rows.items():
         if options.only in (None, row):
             compare(options)
     # Neither of these rows depends on speed, so they share their time.

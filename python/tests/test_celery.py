@@ -160,6 +160,15 @@ def test_a_busy_solo_worker_leaves_new_tasks_to_others(shop, db):
     assert [get(shop.s("echo", number).delay()) for number in range(4)] == [0, 1, 2, 3] and get(early) == "early"
 
 
+def test_a_task_of_a_queue_without_acknowledgements_runs(shop, tmp_path):
+    (tmp_path / "unacknowledged.py").write_text(
+        "from celery_app import app\nfrom kombu import Queue\napp.conf.task_queues = [Queue('celery', no_ack=True)]"
+    )
+    shop = shop()
+    shop.worker(app="unacknowledged")
+    assert get(shop.s("echo", 1).delay()) == 1
+
+
 def test_a_reply_of_the_backend_rpc_can_be_polled_after_a_get(shop):
     shop = shop(backend="rpc://")
     shop.worker()

@@ -127,6 +127,7 @@ def test_in_a_full_store_workers_start_store_results_and_obey_commands(shop, db)
     shop = shop(task_acks_late=True)
     results = [shop.s("note", number, "task").delay() for number in range(10)]
     revoked, held = shop.s("note", "revoked").delay(), shop.s("hold", "held").delay()
+    shop.app.send_task("unknown")
     fill_store(db)
     with pytest.raises(OperationalError, match="quota_exceeded"):
         shop.s("echo", 1).delay()

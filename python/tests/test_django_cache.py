@@ -706,6 +706,8 @@ def test_a_token_without_rights_is_told_the_commands(secured):
     assert cache.add("count", 1) and cache.incr("count") == 2 and cache.touch("count")
     cache.set("all", noise(SMALL - 100))
     assert "all" in cache
+    with cache.lock("report", timeout=PATIENCE) as lock:
+        assert lock.locked()
     cache.clear()
     assert "all" not in cache
 

@@ -110,6 +110,7 @@ def test_a_global_keyprefix_separates_tasks_commands_and_revocations(shop, db):
     assert staging.s("echo", 1).delay().get(timeout=PATIENCE) == 1
     assert live.app.control.ping(timeout=0.5) == [] and live.starts("live") == []
     wait_for(lambda: "'celery' has 1 tasks without the global_keyprefix 'staging:'" in staging.log())
+    assert f"note[{left_by_0_8_0.id}]" in staging.log()
     live.worker()
     assert result.get(timeout=PATIENCE) == "live" and left_by_0_8_0.state == "PENDING"
     assert [queue.name for queue in db.queues()] == ["celery", "live:celery", "staging:celery"]

@@ -64,6 +64,8 @@ class Backend(KeyValueStoreBackend):
             self._client: Client = _options.open_store(self.url, "redis_backend_use_ssl", tls)
         except (ValueError, Error) as error:
             raise ImproperlyConfigured(f"result_backend: {error}") from None
+        # A wrong value must fail now, and not with the first failure of a task.
+        self._expires_of(states.FAILURE)
         kinds = (self.task_keyprefix, self.group_keyprefix, self.chord_keyprefix)
         self._share = share_of(self._client, *(PREFIX + kind for kind in kinds))
 
@@ -117,7 +119,7 @@ class Backend(KeyValueStoreBackend):
     def mark_as_failure(
         self, task_id: str, exc: object, traceback: object = None, request: Any = None, *others: Any, **options: Any
     ) -> None:
-        with _work.reporting(self.app, request):
+        with _work.reporting(self.app, request, task_id):
             super().mark_as_failure(task_id, exc, traceback, request, *others, **options)
 
     def wait_for_pending(
@@ -160,7 +162,7 @@ class Backend(KeyValueStoreBackend):
         if not request.group or not request.id:
             return
         chord = self._chord(request.group, self._proceed)
-        with _work.reporting(self.app, request), self._writing():
+        with _work.reporting(self.app, request, request.id), self._writing():
             if self._record(chord, request, state, result) and (members := chord.members()):
                 with chord.sending():
                     self._send_body(request, members)
@@ -194,7 +196,7 @@ class Backend(KeyValueStoreBackend):
     ) -> object:
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         meta["task_id"] = task_id
-        with _work.reporting(self.app, request), self._writing():
+        with _work.reporting(self.app, request, task_id), self._writing():
             try:
                 self._store_state(meta)
             except EncodeError as error:

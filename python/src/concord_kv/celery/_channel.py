@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from ._transport import Transport
 
 _EXPIRES = "x-expires"
+_NAMED_TASKS_MAX = 5
 
 
 class Channel(StdChannel):
@@ -225,6 +226,7 @@ class Channel(StdChannel):
         self._unsettled[message.delivery_tag] = claim
         self._prefetch.free(undelivered=1)
         if no_ack:
+            message.properties.pop(_envelopes.CLAIM_PROPERTY, None)
             self.basic_ack(message.delivery_tag)
 
     def give_back(self, claims: list[Claim]) -> None:
@@ -276,12 +278,15 @@ class Channel(StdChannel):
         # The keys of values count the jobs in all states. A lost worker leaves its jobs as running.
         count = self._count(name, "job#")
         if count and (count := count - self._count(name, "dead#")) > 0:
+            first = finish(queues.jobs(self._client, name, "waiting", _NAMED_TASKS_MAX))
+            headers = (_envelopes.decode(job.value, None, 0).headers for job in first)
+            tasks = [f"{it.get('task')}[{it.get('id')}]" for it in headers]
             self._unprefixed.add(queue)
             log.warning(
                 "the queue %r has %d tasks without the global_keyprefix %r, which this worker does not take. If "
                 "concord-kv 0.8.0 has sent them for this application, run a worker without the prefix until they are "
-                "done. `concord queue jobs %s` lists them",
-                *(queue, count, self._topology.prefix, name),
+                "done. The first that wait are %r",
+                *(queue, count, self._topology.prefix, tasks),
             )
 
     def _matcher(self, queue: str, exchange: str) -> Callable[[str], bool]:

@@ -7,16 +7,17 @@ outage extends the lease, and running tasks and their acknowledgements then keep
 from collections.abc import Callable
 from typing import Any
 
-from celery.concurrency.prefork import TaskPool as PreforkPool
 from celery.worker import state
+
+_POOLS_IN_PROCESS = {f"celery.concurrency.{name}" for name in ("solo", "thread", "gevent", "eventlet")}
 
 
 def guard(consumer: Any) -> None:
     """Takes the consumer of a worker that is ready."""
     pool = consumer.pool
-    if not isinstance(pool, PreforkPool):
+    if any(kind.__module__ in _POOLS_IN_PROCESS for kind in type(pool).__mro__):
         pool.on_apply = _checking(pool.on_apply)
-    elif consumer.hub and hasattr(pool._pool, "outbound_buffer"):
+    elif consumer.hub and hasattr(getattr(pool, "_pool", None), "outbound_buffer"):
         consumer.hub.on_tick.add(_Holder(consumer, pool._pool.outbound_buffer))
 
 

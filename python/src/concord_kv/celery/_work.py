@@ -114,15 +114,20 @@ def current() -> Run | None:
 
 
 @contextlib.contextmanager
-def reporting(app: Any, request: Any) -> Iterator[None]:
+def reporting(app: Any, request: Any, task_id: str) -> Iterator[None]:
     """Makes the writes of a block belong to a request, if this thread runs no task."""
-    is_new = request is not None and not getattr(request, "is_eager", False) and current() is None
-    token = _reported.set(Run(app, request, None)) if is_new and hasattr(request, "properties") else None
+    if request is None or getattr(request, "is_eager", False) or current() is not None:
+        yield
+        return
+    # Only the backend calls this, so Celery is installed.
+    from celery.app.task import Context
+
+    # For an unknown task, Celery passes another object.
+    token = _reported.set(Run(app, request if isinstance(request, Context) else Context(id=task_id), None))
     try:
         yield
     finally:
-        if token:
-            _reported.reset(token)
+        _reported.reset(token)
 
 
 def begin(client: Client, write: Callable[[], T], size: int, group: object, is_retry: bool = False) -> T:
