@@ -119,7 +119,9 @@ def test_the_oldest_results_expire_early_but_no_part_of_an_open_chord(shop, db, 
     # They also yield to other data.
     db.put("other", os.urandom(LIMIT * 2 // 5))
     assert store_size(db) > LIMIT * 7 / 8
-    wait_for(lambda: is_accepted(shop.s("echo", 1)))
+    # A producer reads the size once a second.
+    outlast(db, 1.5)
+    shop.s("echo", 1).delay()
     assert store_size(db) < LIMIT * 0.8 and app.AsyncResult("t149").state == "SUCCESS"
 
 

@@ -165,6 +165,9 @@ class Feed:
             return await self._scope.pause(_LOOK_SECONDS)
         if not (self._prefetch.wait_for_room(wait) and self._inbox.is_drained()):
             return
+        # A consumer was added or cancelled meanwhile.
+        if self._next_look == 0:
+            return
         if len(self._sources) == 1:
             self._backlogs.forget([self._active[0].backlog])
             return await self._claim(self._active[0], share=1, waits=True)
