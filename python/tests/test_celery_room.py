@@ -3,6 +3,7 @@
 import os
 import subprocess
 
+import celery
 import pytest
 from celery import chord
 from celery.app.task import Context
@@ -10,6 +11,7 @@ from celery.exceptions import TaskRevokedError
 from celery_workers import fill_store, is_drained, set_limit, store_size
 from kombu.exceptions import OperationalError
 from processes import PATIENCE, outlast, wait_for
+from relay import rejection
 
 LIMIT = 1 << 20
 
@@ -30,6 +32,8 @@ def health(directory):
     return subprocess.run(["concord", "--dir", directory, "health"], capture_output=True, text=True).stdout
 
 
+@pytest.mark.skipif(celery.VERSION < (5, 7), reason="it takes a minute, so only the newest Celery runs it")
+@pytest.mark.timeout(900)
 def test_2000_tasks_end_in_a_store_that_holds_a_tenth_of_their_results(shop, db):
     set_limit(db, LIMIT)
     shop = shop(task_acks_late=True, broker_transport_options={"ttl": 30})
@@ -168,3 +172,13 @@ def test_a_result_without_room_is_reported_and_stops_no_worker(shop, db, directo
     for result in results if acks_late else []:
         with pytest.raises(OperationalError, match="has ended with SUCCESS, but the store was full"):
             get(result)
+
+
+def test_a_token_that_may_not_read_the_size_evicts_results_when_the_store_is_full(shop, relay, remote, caplog):
+    set_limit(remote, LIMIT)
+    relay.intercept = lambda path, _: path.endswith("/cluster/limit") and rejection(403, "forbidden")
+    app = shop(relay.url.replace("http", "concord")).app
+    for number in range(30):
+        app.backend.mark_as_done(f"t{number}", os.urandom(50_000).hex(), Context(id=f"t{number}"))
+    assert [app.AsyncResult(id).state for id in ("t0", "t29")] == ["PENDING", "SUCCESS"]
+    assert caplog.text.count("may not read the size") == 1 and "is dropped" not in caplog.text
