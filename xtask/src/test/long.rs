@@ -88,6 +88,7 @@ pub(super) const TESTS: &[&str] = &[
     "a_large_backup_goes_and_comes_in_parts",
     "a_server_that_restarts_does_not_end_a_long_upload",
     // Raft.
+    "cluster::disk_size::",
     "after_a_minute_without_a_quorum_every_instance_names_the_recovery",
     "nodes_that_appear_one_by_one_under_a_name_form_one_cluster",
     "nodes_with_one_name_survive_each_accident",
@@ -110,6 +111,7 @@ pub(super) const TESTS: &[&str] = &[
     "log_on_files_passes_openrafts_suite",
     "log_that_keeps_nothing_in_memory_passes_openrafts_suite",
     // The simulator.
+    "short_disk::",
     "a_cloned_writer_neither_spoils_the_archive_nor_passes_for_the_original",
     "the_archive_has_no_gap_after_crashes_changes_of_leader_and_outages",
     "a_node_has_all_acknowledged_writes_after_a_power_cut_at_every_change",
