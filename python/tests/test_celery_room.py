@@ -158,20 +158,37 @@ def test_in_a_full_store_workers_start_store_results_and_obey_commands(shop, db)
     assert worker.wait(PATIENCE) == 0
 
 
-@pytest.mark.parametrize("acks_late", [True, False])
-def test_a_result_without_room_is_reported_and_stops_no_worker(shop, db, directory, tmp_path, acks_late):
-    (tmp_path / "hurried.py").write_text(
+@pytest.fixture
+def short_wait(tmp_path):
+    """The name of an application whose results wait for room for a second."""
+    (tmp_path / "short_wait.py").write_text(
         "from celery_app import app\nfrom concord_kv.celery import _backend\n_backend._RESULT_WAIT_SECONDS = 1"
     )
-    shop = shop(task_acks_late=acks_late)
+    return "short_wait"
+
+
+def test_a_result_without_room_becomes_a_failure_and_stops_no_worker(shop, db, directory, short_wait):
+    shop = shop(task_acks_late=True)
     results = [shop.s("noise", "task", 5000).delay() for _ in range(5)]
     fill_store(db)
-    shop.worker(app="hurried", pool="solo")
+    shop.worker(app=short_wait, pool="solo")
     wait_for(lambda: shop.log().count("is dropped") == len(results) and is_drained(db))
-    assert len(shop.starts("task")) == len(results) and "have expired early" in health(directory)
-    for result in results if acks_late else []:
+    assert len(shop.starts("task")) == len(results)
+    wait_for(lambda: "have expired early" in health(directory))
+    for result in results:
         with pytest.raises(OperationalError, match="has ended with SUCCESS, but the store was full"):
             get(result)
+
+
+def test_a_task_waits_if_not_even_a_failure_fits(shop, db, short_wait):
+    shop = shop(task_acks_late=False)
+    results = [shop.s("noise", "task", 5000).delay() for _ in range(3)]
+    fill_store(db)
+    shop.worker(app=short_wait, pool="solo")
+    wait_for(lambda: "waits for room" in shop.log())
+    db.delete("ballast")
+    assert [len(get(result)) for result in results] == [5000] * 3
+    assert len(shop.starts("task")) == len(results) and "is dropped" not in shop.log()
 
 
 def test_a_token_that_may_not_read_the_size_evicts_results_when_the_store_is_full(shop, relay, remote, caplog):

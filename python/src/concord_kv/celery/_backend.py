@@ -35,7 +35,7 @@ from ._store import (
     translate,
 )
 
-# How long the last state of a task waits for room. Then the worker goes on, because only it can empty the queues.
+# How long the last state of a task waits for room. Then a small failure replaces it, so that the queues can drain.
 _RESULT_WAIT_SECONDS = 20
 # How often a worker looks whether other data needs the room of results.
 _TRIM_SECONDS = 5
@@ -226,9 +226,14 @@ class Backend(KeyValueStoreBackend):
         except Error as error:
             if not is_full(error):
                 raise
+            ends_task = is_last and not work.is_in_own_code()
+            is_reported = ends_task and self._store_loss(work, meta)
+            if ends_task and work.task and not is_reported:
+                # Without any state, the sender would never learn that its task has ended.
+                return self._store_meta(meta, self._proceed)
             log.error("the state %s of the task %r is dropped: %s", state, meta["task_id"], error)
             if is_last:
-                self._store_loss(work, meta)
+                self._share.note_dropped()
 
     def _commit_last(self, work: _work.Run, body: Fields) -> Fields:
         """A full store takes a result in exchange for the job of its task, unless that is smaller."""
@@ -240,16 +245,16 @@ class Backend(KeyValueStoreBackend):
                 return answer
             raise
 
-    def _store_loss(self, work: _work.Run, meta: Fields) -> None:
-        """Tells those who wait for a result that it is lost, if even that fits."""
-        self._share.note_dropped()
+    def _store_loss(self, work: _work.Run, meta: Fields) -> bool:
+        """Tells those who wait for a result that it is lost. Returns false if not even that fits."""
         loss = self._small_meta(meta["task_id"], states.FAILURE, OperationalError(_NO_ROOM.format(meta["status"])))
         try:
-            if not work.is_in_own_code():
-                self._store_meta(loss, functools.partial(self._commit_last, work))
+            self._store_meta(loss, functools.partial(self._commit_last, work))
         except Error as error:
             if not is_full(error):
                 raise
+            return False
+        return True
 
     def _store_meta(self, meta: Fields, write: Write) -> None:
         """As on other backends, a repeated task does not replace a success."""

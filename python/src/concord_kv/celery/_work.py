@@ -85,7 +85,7 @@ class Run(NamedTuple):
             return None
 
 
-class Patience:
+class FullStore:
     """When this process has first found the store full, unless it has written since. So only one task waits briefly."""
 
     _full_since: float | None = None
@@ -169,7 +169,7 @@ def proceed(client: Client, write: Callable[[], T]) -> T:
         work.request.concord_is_returned = True
         log.warning("the task %r returns to its queue and runs again, because the store is full: %s", name, refusal)
         raise Returned
-    log.warning("the task %r waits for room for its retry, its next link or its chord: %s", name, refusal)
+    log.warning("the task %r waits for room for its result, retry, next link or chord: %s", name, refusal)
     return repeat_while_full(client, write, float("inf"))
 
 
@@ -182,8 +182,8 @@ def repeat_while_full(client: Client, write: Callable[[], T], seconds: float) ->
         try:
             answer = write()
         except Error as error:
-            if not (is_full(error) and (_share.trim_all(client, error) or Patience.pause(seconds))):
+            if not (is_full(error) and (_share.trim_all(client, error) or FullStore.pause(seconds))):
                 raise
         else:
-            Patience.note_written()
+            FullStore.note_written()
             return answer
