@@ -55,7 +55,9 @@ struct Opened {
 }
 
 impl<M: Machine> Started<M> {
-    const fn new(engine: Arc<Engine<M>>, inbox: Arc<SnapshotInbox>, log: LogHandle) -> Self {
+    fn new(engine: Arc<Engine<M>>, blocking: Blocking, log: LogHandle) -> Self {
+        let inbox = SnapshotInbox::new(engine.snapshots.clone(), Arc::clone(&engine.history), blocking);
+        let inbox = Arc::new(inbox);
         Self { engine, inbox, log }
     }
 }
@@ -68,20 +70,11 @@ pub(crate) async fn start<M: Machine>(
     ports: &Ports,
     stop: &Stop,
 ) -> Result<Started<M>, StartError> {
-    let (blocking, identity) = (Blocking::new(config.host), directory.identity());
+    let identity = directory.identity();
     let opened = open(config, directory, ports, stop).await?;
     let publisher = Publisher::new(M::empty().view(), LogIndex::new(0));
-    let (views, checksums) = (publisher.views(), Checksums::default());
-    let files = Files {
-        store: opened.snapshots.clone(),
-        identity: Arc::clone(&identity),
-        blocking,
-        stop: stop.clone(),
-        stats: Arc::default(),
-        checksums: checksums.clone(),
-        known: config.machine_known::<M>(),
-        watching: config.observer.clone().map(Watching::new).map(Arc::new),
-    };
+    let files = files::<M>(config, directory, &opened.snapshots, stop);
+    let (views, checksums) = (publisher.views(), files.checksums.clone());
     let (watching, versions) = (files.watching.clone(), Versions::new(files.known));
     let (deadline, removed_ids) = (Arc::new(Deadline::default()), Arc::new(opened.removed_ids));
     let (node_id, stats) = (identity.current().node_id, Arc::clone(&files.stats));
@@ -111,9 +104,9 @@ pub(crate) async fn start<M: Machine>(
     );
     let network = Network::<M>::new(&ports.transport, &book, &news, retention, &vote_sync, config);
     let raft = build(config, node_id, &tasks, (network, log, machine), stop).await?;
-    let lifecycle = Lifecycle::new(identity.current().cluster_id.is_some(), directory.may_rejoin());
     let engine = Arc::new(Engine {
         node_id,
+        lifecycle: Lifecycle::new(identity.current().cluster_id.is_some(), directory.may_rejoin()),
         identity,
         metrics: raft.metrics(),
         server: raft.server_metrics(),
@@ -130,13 +123,12 @@ pub(crate) async fn start<M: Machine>(
         votes: VoteGate::default(),
         vote_sync,
         election_timer: parking_lot::Mutex::default(),
-        lifecycle,
         log: log_handle.clone(),
         sole_voter,
         contact: LeaderContact::new(config.timing),
-        history: Arc::clone(&opened.history),
+        history: opened.history,
         checksums,
-        snapshots: opened.snapshots.clone(),
+        snapshots: opened.snapshots,
         old_views,
         views,
         deadline,
@@ -145,8 +137,25 @@ pub(crate) async fn start<M: Machine>(
         leadership: watch::Sender::new(Leadership::default()),
     });
     spawn_alone(watcher::run(Arc::clone(&engine), log_handle.health()));
-    let inbox = Arc::new(SnapshotInbox::new(opened.snapshots, opened.history, blocking));
-    Ok(Started::new(engine, inbox, log_handle))
+    Ok(Started::new(engine, Blocking::new(config.host), log_handle))
+}
+
+fn files<M: Machine>(
+    config: &NodeConfig,
+    directory: &DataDirectory,
+    store: &SnapshotStore,
+    stop: &Stop,
+) -> Files {
+    Files {
+        store: store.clone(),
+        identity: directory.identity(),
+        blocking: Blocking::new(config.host),
+        stop: stop.clone(),
+        stats: Arc::default(),
+        checksums: Checksums::default(),
+        known: config.machine_known::<M>(),
+        watching: config.observer.clone().map(Watching::new).map(Arc::new),
+    }
 }
 
 /// Creates openraft from its network, log and state machine.

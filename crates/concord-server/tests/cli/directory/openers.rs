@@ -196,7 +196,8 @@ impl Scene {
         match open {
             None => {}
             Some(Open::Server(mut starter)) if opener == Opener::Container => {
-                if starter.output().unwrap().status.success() {
+                let has_started = starter.output().unwrap().status.success();
+                if has_started {
                     Server::running(&self.dir).end_with_container().await;
                 }
             }
