@@ -171,7 +171,9 @@ impl<'a> Backups<'a> {
         }
         // An eventual backup may lack writes, so it must not displace a backup that has them.
         if made.is_ok() && self.consistency != ReadConsistency::Eventual {
-            self.apply_retention(self.node()?.service().backups().keep).await;
+            let location = self.node()?.service().backups();
+            let (count, days) = (location.keep_count, location.keep_days);
+            self.apply_retention(KeepBackups { count, days }).await;
         }
         made
     }

@@ -13,7 +13,6 @@ use concord_raft::ports::Clock;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::backups::archive::{Past, Plan};
-use crate::backups::backup::KeepBackups;
 use crate::backups::restricted::Restricted;
 use crate::configuration::settings::standing::Standing;
 use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
@@ -34,8 +33,10 @@ pub struct BackupPlace {
     /// The directory for them in the data directory, where plain files do no harm.
     private: PathBuf,
     interval: Option<std::time::Duration>,
-    /// The retention that applies after each new backup.
-    pub(super) keep: KeepBackups,
+    /// The number of backups that are kept after each new one.
+    pub(super) keep_count: Option<usize>,
+    /// The days for which they are kept.
+    pub(super) keep_days: Option<u64>,
     /// Makes the schedule look at the backups now, once it runs. It drops the inner sender afterwards.
     pub(super) schedule: OnceLock<mpsc::Sender<oneshot::Sender<()>>>,
     pub(crate) counts: BackupCounts,
@@ -85,10 +86,8 @@ impl BackupPlace {
             arriving,
             private: beside,
             interval: config.interval,
-            keep: KeepBackups {
-                count: config.keep_count,
-                days: config.keep_days,
-            },
+            keep_count: config.keep_count,
+            keep_days: config.keep_days,
             schedule: OnceLock::new(),
             counts: BackupCounts::default(),
             is_bucket: config.s3.is_some(),

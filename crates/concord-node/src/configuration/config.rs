@@ -24,6 +24,7 @@ mod founder;
 mod gossip;
 mod http;
 pub(crate) mod interface;
+mod role;
 mod second_secret;
 mod sizes;
 mod tls;

@@ -57,9 +57,16 @@ impl Applied {
         }
     }
 
-    /// Lets the health check of `node` ask for the problems.
+    /// Lets the health check of `node` ask for the problems, and for the server.
     pub(super) fn show_to(self, node: &LocalNode) {
-        let problems = &node.running().problems;
+        let data_dir = self.data_dir.clone();
+        let is_plain_server = move || {
+            let server = ServerRecord::running(&data_dir);
+            server.is_some_and(|server| !server.is_service && server.process == std::process::id())
+        };
+        let running = node.running();
+        running.is_plain_server.get_or_init(|| Arc::new(is_plain_server));
+        let problems = &running.problems;
         problems.get_or_init(|| Arc::new(move |version| self.problems(Some(version))));
     }
 

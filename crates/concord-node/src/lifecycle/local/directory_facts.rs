@@ -20,6 +20,9 @@ pub(crate) struct Problem {
 /// Returns the declarations that do not apply. `None` if only the owner has a say in the directory. Blocks.
 pub(crate) type Problems = Arc<dyn Fn(MachineVersion) -> Option<Vec<Problem>> + Send + Sync>;
 
+/// Returns whether this process is the server of the directory, and no service. Blocks.
+pub(crate) type IsPlainServer = Arc<dyn Fn() -> bool + Send + Sync>;
+
 /// Why this process does not see the archive or the scheduled backups that the directory declares.
 #[derive(Debug)]
 pub(crate) struct Gaps {

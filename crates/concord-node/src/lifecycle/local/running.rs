@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OnceCell, oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::directory_facts::{Problems, StoppedFiles};
+use super::directory_facts::{IsPlainServer, Problems, StoppedFiles};
 use super::latest::Latest;
 use crate::configuration::certificates::Certificates;
 use crate::configuration::settings::temporary::Temporary;
@@ -81,6 +81,8 @@ pub struct Running {
     pub(crate) finishes_overdue: AtomicBool,
     /// Compares the settings of the node with those that its directory on this machine declares.
     pub(crate) problems: OnceLock<Problems>,
+    /// Empty if the node has no directory on this machine.
+    pub(crate) is_plain_server: OnceLock<IsPlainServer>,
     /// What a node that only reads has found out for the health check.
     pub(crate) stopped_files: OnceLock<StoppedFiles>,
 }
@@ -132,6 +134,7 @@ impl Running {
             after_stop: Mutex::new(None),
             finishes_overdue: AtomicBool::new(false),
             problems: OnceLock::new(),
+            is_plain_server: OnceLock::new(),
             stopped_files: OnceLock::new(),
         }
     }

@@ -12,7 +12,6 @@ use super::HealthFinding;
 use super::HealthLevel::{self, Degraded, Warning};
 use super::checks::{Check, length};
 use super::trials::Occasion;
-use crate::lifecycle::directory::server::ServerRecord;
 use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::local::directory_facts::StoppedFiles;
 
@@ -29,14 +28,11 @@ pub(super) type ArchiveRead = Result<(u64, u64), String>;
 /// Such a server may have started for this check, after a long rest. It rarely runs for long enough to prove its archive.
 /// `None`: it is another node, it has no archive, or the work takes over half of the caller's time and continues.
 pub(super) async fn catch_up(node: &LocalNode, occasion: Occasion) -> Option<ArchiveRead> {
-    // Only a node in a directory of this machine has `problems`.
-    if occasion == Occasion::Routine || node.running().problems.get().is_none() {
+    if occasion == Occasion::Routine || node.service().node().only_reads() {
         return None;
     }
-    let data_dir = node.running().data_dir().to_owned();
-    let server = node.running().blocking(move || ServerRecord::running(&data_dir));
-    let server = server.await.ok()??;
-    if server.is_service || server.process != std::process::id() || node.service().node().only_reads() {
+    let is_plain_server = node.running().is_plain_server.get().cloned()?;
+    if !node.running().blocking(move || is_plain_server()).await.ok()? {
         return None;
     }
     let times = (Duration::ZERO, node.request_timeout() / 2);

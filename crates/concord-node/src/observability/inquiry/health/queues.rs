@@ -31,7 +31,7 @@ impl Cluster {
         };
         if queues.has_evicted_results {
             let message =
-                "results of Celery have expired early, because the store lacks room for them".to_owned();
+                "results of Celery have expired early or were lost, because the store lacks room".to_owned();
             let advice = "shorten `result_expires`, set `ignore_result`, or raise the limit of the store";
             check.add(Warning, message, advice);
         } else if queues.all.is_empty() && queues.is_complete {
