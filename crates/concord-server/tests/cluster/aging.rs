@@ -113,12 +113,8 @@ async fn lose_quorum(cluster: &mut Cluster, follower: u64) {
 
 /// Returns the value of a metric without labels.
 pub(super) async fn metric(node: &Node, name: &str) -> Option<f64> {
-    let text = reqwest::get(format!("http://{}/metrics", node.http))
-        .await
-        .ok()?
-        .text()
-        .await
-        .ok()?;
+    let answer = node.client().send(&Request::get("/metrics")).await.ok()?;
+    let text = String::from_utf8_lossy(&answer.body);
     let prefix = format!("concord_{name} ");
     text.lines()
         .find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
