@@ -44,6 +44,7 @@ pub struct JobBody<'a> {
 
 /// A task of Celery.
 #[derive(Debug, Serialize, ToSchema)]
+#[non_exhaustive]
 pub struct TaskBody {
     /// The name of the task.
     pub name: String,
