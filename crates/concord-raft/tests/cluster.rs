@@ -29,5 +29,6 @@ mod replication;
 mod restarts;
 mod returns;
 mod rolling;
+mod shared_syncs;
 mod versions;
 mod voters;

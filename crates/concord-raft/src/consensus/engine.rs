@@ -48,6 +48,7 @@ use crate::consensus::interface::{AppendError, AppendOutcome, Consensus, Leaders
 use crate::consensus::leader_contact::LeaderContact;
 use crate::consensus::sole_voter::SoleVoter;
 use crate::consensus::versions::Versions;
+use crate::host::Host;
 use crate::mutants::mutant;
 use crate::observe::Watching;
 use crate::phase::Lifecycle;
@@ -66,6 +67,7 @@ use crate::types::{CommittedLeaderId, EncodedBatch, StoredMembership, TypeConfig
 pub(crate) struct Engine<M: Machine> {
     pub(crate) node_id: NodeId,
     identity: Arc<Identity>,
+    host: Host,
     pub(crate) raft: Raft<M>,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) removed_ids: Arc<RemovedIds>,
@@ -309,6 +311,14 @@ impl<M: Machine> Consensus<M> for Engine<M> {
     fn next_deadline(&self) -> Option<Timestamp> {
         // I28: expiry would raise the revision, by which release 0.6.0 ranks two clusters.
         self.deadline.get().filter(|_| !self.lifecycle.is_held_for_good())
+    }
+
+    fn sync_time(&self) -> Duration {
+        self.log.sync_time()
+    }
+
+    fn host(&self) -> Host {
+        self.host
     }
 }
 

@@ -21,6 +21,7 @@ use crate::consensus::interface::{
     Views,
 };
 use crate::consensus::sole_voter::SoleVoter;
+use crate::host::Host;
 use crate::ports::{
     Clock, Disk, DiskFile, DiskLock, Duplex, Entropy, Lane, OpenMode, PeerAddress, Ports, Transport,
     TransportError,
@@ -380,6 +381,14 @@ impl Consensus<Tally> for FakeConsensus {
 
     fn next_deadline(&self) -> Option<Timestamp> {
         *self.deadline.lock()
+    }
+
+    fn sync_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn host(&self) -> Host {
+        Host::Task
     }
 }
 

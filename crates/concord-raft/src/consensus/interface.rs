@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::consensus::sole_voter::SoleVoter;
+use crate::host::Host;
 use crate::ports::PeerAddress;
 
 /// The replies to one batch, in the order of its groups and requests.
@@ -51,6 +52,12 @@ pub(crate) trait Consensus<M: Machine>: Send + Sync + 'static {
 
     /// Returns when the state machine next has something to expire, according to the latest view.
     fn next_deadline(&self) -> Option<Timestamp>;
+
+    /// Returns how long a write to this node's log takes at present, with its sync.
+    fn sync_time(&self) -> Duration;
+
+    /// Returns where this node runs blocking work.
+    fn host(&self) -> Host;
 }
 
 /// The current term and its leader.

@@ -20,8 +20,10 @@
 //! This module does not interpret requests. A rejection by the state machine is a reply like any other.
 
 mod entries;
+mod fine_timer;
 mod forward;
 mod frame;
+mod linger;
 mod reach;
 mod session;
 mod task;

@@ -31,6 +31,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snapshot};
 
 use super::append_stream::{self, AppendLink};
+use super::backlog::Backlog;
 use super::commit_pace::News;
 use super::retention::Retention;
 use super::snapshot_stream::Transfers;
@@ -73,7 +74,7 @@ impl<M> Network<M> {
         transport: &Arc<dyn Transport>,
         book: &Arc<AddressBook>,
         news: &Arc<News>,
-        retention: &Arc<Retention>,
+        backlog: &Backlog,
         vote_sync: &Arc<VoteSync>,
         config: &NodeConfig,
     ) -> Self {
@@ -81,7 +82,7 @@ impl<M> Network<M> {
             transport: Arc::clone(transport),
             book: Arc::clone(book),
             news: Arc::clone(news),
-            retention: Arc::clone(retention),
+            retention: Arc::clone(backlog.retention()),
             vote_sync: Arc::clone(vote_sync),
             blocking: Blocking::new(config.host),
             heartbeat_timeout: config.timing.election_min * 3 / 5,

@@ -92,22 +92,22 @@ pub(crate) async fn start<M: Machine>(
     let (book, news) = (Arc::new(AddressBook::default()), Arc::new(News::default()));
     let (tasks, old_views) = (TaskGroup::new(draw_seed(ports)), machine.old_views());
     let vote_sync = Arc::new(VoteSync::new(&config.timing));
-    let (history, retention) = (&opened.history, backlog.retention());
     let log = GatedLog::new(
         log,
         &sole_voter,
         watching.clone(),
-        history,
+        &opened.history,
         &news,
         &tasks,
         &vote_sync,
     );
-    let network = Network::<M>::new(&ports.transport, &book, &news, retention, &vote_sync, config);
+    let network = Network::<M>::new(&ports.transport, &book, &news, &backlog, &vote_sync, config);
     let raft = build(config, node_id, &tasks, (network, log, machine), stop).await?;
     let engine = Arc::new(Engine {
         node_id,
         lifecycle: Lifecycle::new(identity.current().cluster_id.is_some(), directory.may_rejoin()),
         identity,
+        host: config.host,
         metrics: raft.metrics(),
         server: raft.server_metrics(),
         server_changes: server_changes::subscribe::<M>(&tasks, raft.server_metrics()),

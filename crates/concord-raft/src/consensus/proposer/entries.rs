@@ -1,7 +1,8 @@
 //! The leader's entry builder. It combines groups of this node and of other nodes into log entries.
 //!
 //! Only a few entries are in flight at a time, and new groups are collected meanwhile. Under load an entry therefore
-//! carries many requests, while an idle leader proposes the first request immediately.
+//! carries many requests, while an idle leader proposes the first request immediately. A second entry would only
+//! queue behind the sync of the first one, so it begins only if it is well filled or the network is far (ADR 147).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::forward::{ForwardedGroup, ForwardedReplies};
+use super::linger::LONG_SYNC;
 use super::session::{Budget, Session};
 use super::time::Stamp;
 use crate::consensus::interface::{AppendError, AppendOutcome, BatchReplies};
@@ -50,8 +52,12 @@ pub(super) struct Entries<M: Machine> {
     /// Whether the next entry begins with this node's group. The sides alternate, so that neither can always take all
     /// the space.
     local_first: bool,
-    /// How long the answer to the last entry has taken.
-    last_took: Option<Duration>,
+    /// How long the answers to the last two entries have taken, the newest first.
+    took: [Duration; 2],
+    /// How long a sync of this node took at the last answer.
+    sync_time: Duration,
+    /// Whether the last entry was so large that the next one gains little from further requests.
+    was_large: bool,
     /// The requests of the last entry, or half of this number before it, whichever is more.
     recent_requests: usize,
 }
@@ -68,7 +74,9 @@ impl<M: Machine> Entries<M> {
             in_flight: VecDeque::new(),
             forwarded: VecDeque::new(),
             local_first: true,
-            last_took: None,
+            took: [Duration::ZERO; 2],
+            sync_time: Duration::ZERO,
+            was_large: false,
             recent_requests: 0,
         }
     }
@@ -92,26 +100,57 @@ impl<M: Machine> Entries<M> {
         self.recent_requests > 2
     }
 
-    /// Returns how many requests must wait before another entry is worth its cost, which is that of dozens of requests.
-    ///
-    /// While entries are quick, requests lose little by waiting for the one in flight. On a far network, a second
-    /// entry begins at once. If the entry in flight is late, it begins at the next check of the deadlines. While entries are
-    /// slow, it would take a sync for itself, and the requests behind it would wait for three (ADR 138).
-    pub(super) fn requests_wanted(&self) -> usize {
+    /// Records how long a sync of this node takes. Returns how much of an entry's time a shared sync can save.
+    pub(super) fn note_sync_time(&mut self, sync_time: Duration) -> Duration {
+        self.sync_time = sync_time;
+        if self.was_large {
+            return Duration::ZERO;
+        }
+        // Followers with faster disks commit without this one.
+        let [last, _] = self.took;
+        sync_time.min(last)
+    }
+
+    /// Returns how many requests must wait before another entry is worth its cost. That is the work of dozens of requests,
+    /// and a sync for which all later requests wait.
+    pub(super) fn requests_wanted(&self, now: Instant) -> usize {
         // Every node holds several copies of an entry in flight. So large requests take turns, from whichever node.
         if self.in_flight.iter().map(|entry| entry.bytes).sum::<usize>() >= limits::APPEND_IN_FLIGHT_BYTES {
             return usize::MAX;
         }
-        let is_in_time = |entry: &Entry<M>| entry.began.elapsed() <= QUICK;
-        let is_quick = self.last_took.is_some_and(|took| took <= QUICK);
-        let is_slow = self.last_took.is_some_and(|took| took >= SLOW);
         match self.in_flight.len() {
-            1 if is_slow => WELL_FILLED_REQUESTS,
-            1 if is_quick && self.in_flight.iter().all(is_in_time) => SECOND_ENTRY_REQUESTS,
-            0 | 1 => 1,
+            0 => 1,
+            1 if self.overlap_at().is_some_and(|at| now >= at) => 1,
+            1 if self.sync_time < LONG_SYNC && !self.is_slow() => SECOND_ENTRY_REQUESTS,
             limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
             _ => WELL_FILLED_REQUESTS,
         }
+    }
+
+    /// Returns from when a second entry of any size may begin. `None`: it waits for the answer to the first one.
+    pub(super) fn overlap_at(&self) -> Option<Instant> {
+        let first = self.in_flight.front()?;
+        if self.in_flight.len() > 1 || self.is_slow() {
+            return None;
+        }
+        if self.was_large {
+            return Some(first.began);
+        }
+        let is_far = self.took.iter().all(|took| *took > self.sync_time * 2 + FAR);
+        if !is_far {
+            return None;
+        }
+        if self.sync_time < LONG_SYNC {
+            return Some(first.began);
+        }
+        // The log is free again by then, and the first entry is on the network.
+        Some(first.began + self.sync_time)
+    }
+
+    /// Returns whether entries wait for slow disks, which may be those of the followers (ADR 138).
+    fn is_slow(&self) -> bool {
+        let [last, _] = self.took;
+        last >= SLOW
     }
 
     /// Returns the number of waiting requests, given that of the unsent local ones.
@@ -121,11 +160,6 @@ impl<M: Machine> Entries<M> {
             .iter()
             .map(|group| group.group.requests.len().max(1));
         forwarded.sum::<usize>() + local_unsent
-    }
-
-    /// Returns whether another entry should be proposed now, given the number of unsent local requests.
-    pub(super) fn wants_entry(&self, local_unsent: usize) -> bool {
-        self.waiting(local_unsent) >= self.requests_wanted()
     }
 
     /// Collects waiting groups into a batch, which may be empty.
@@ -183,10 +217,16 @@ impl<M: Machine> Entries<M> {
     }
 
     /// Records that consensus has accepted the entry.
-    pub(super) fn begun(&mut self, groups: Vec<(Origin<M>, usize)>, bytes: usize, outcome: AppendOutcome<M>) {
+    pub(super) fn begun(
+        &mut self,
+        groups: Vec<(Origin<M>, usize)>,
+        bytes: usize,
+        outcome: AppendOutcome<M>,
+        began: Instant,
+    ) {
         let requests: usize = groups.iter().map(|(_, requests)| requests).sum();
         self.recent_requests = requests.max(self.recent_requests / 2);
-        let began = Instant::now();
+        self.was_large = bytes >= LARGE_ENTRY_BYTES;
         self.in_flight.push_back(Entry {
             groups,
             outcome,
@@ -201,7 +241,8 @@ impl<M: Machine> Entries<M> {
             return std::future::pending().await;
         };
         let outcome = (&mut oldest.outcome).await;
-        self.last_took = Some(oldest.began.elapsed());
+        let [last, _] = self.took;
+        self.took = [oldest.began.elapsed(), last];
         let groups = self
             .in_flight
             .pop_front()
@@ -244,11 +285,13 @@ pub(super) fn close<M: Machine>(groups: Vec<(Origin<M>, usize)>) {
     }
 }
 
-/// The longest time of an entry for which other requests wait.
-const QUICK: Duration = Duration::from_millis(4);
+/// The time of an entry, beyond two syncs, from which the network counts as far. A follower may need two syncs for an entry.
+const FAR: Duration = Duration::from_millis(4);
+/// The size from which an entry is well filled.
+const LARGE_ENTRY_BYTES: usize = limits::ENTRY_BYTES_MAX / 2;
 /// The time of an entry that slow disks explain, and hardly a far network.
 pub(super) const SLOW: Duration = Duration::from_millis(500);
-/// The number of requests that justifies a second entry in flight while entries are quick.
+/// The number of requests that justifies a second entry in flight while syncs are short.
 const SECOND_ENTRY_REQUESTS: usize = 32;
 /// The number of requests that justifies a third or fourth entry or group in flight.
 pub(super) const WELL_FILLED_REQUESTS: usize = 256;

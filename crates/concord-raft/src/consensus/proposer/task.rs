@@ -1,5 +1,7 @@
 //! The proposer task, which connects requests, groups, entries and replies.
 
+mod batching;
+
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,16 +18,17 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::entries::{self, Entries, Finished, Origin};
+use super::fine_timer::FineTimer;
 use super::forward::{self, ForwardedGroup};
 use super::frame;
+use super::linger::Linger;
 use super::reach::Reach;
-use super::session::{Budget, Pending, Session};
+use super::session::{Pending, Session};
 use super::time::{LeaderTime, Mark, Moment};
 use crate::config::StartRules;
 use crate::consensus::interface::{AppendError, Consensus, LeaderRef, Leadership, Views};
 use crate::consensus::request_queue;
 use crate::deadline_timer::DeadlineTimer;
-use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::{Clock, Duplex, Entropy, Lane, Ports, Transport, TransportError};
 use crate::storage::identity;
@@ -43,8 +46,6 @@ const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_LAST: Duration = Duration::from_millis(200);
 /// How long a stopping node waits for the answers to requests that it has sent.
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
-/// How often the task yields to callers before it proposes an entry, at most.
-const GATHER_TURNS_MAX: usize = 9;
 /// The largest number of groups taken from the queue at once.
 const TAKE_AT_ONCE: usize = 1_024;
 
@@ -114,6 +115,10 @@ pub(super) struct Task<M: Machine, C> {
     retry_pause: Duration,
     session: Session<M>,
     entries: Entries<M>,
+    linger: Linger,
+    linger_timer: FineTimer,
+    /// When the task last decided what to send.
+    decided_at: Instant,
     views: Views<M::View>,
     started: Instant,
     time: LeaderTime,
@@ -162,6 +167,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         let leadership = consensus.leadership();
         let now = Instant::now();
         let views = consensus.views();
+        let linger_timer = FineTimer::new(consensus.host());
         Self {
             consensus,
             transport: Arc::clone(&ports.transport),
@@ -180,6 +186,9 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             retry_pause: RETRY_PAUSE_FIRST,
             session: Session::new(fresh_session(&*ports.entropy)),
             entries: Entries::new(),
+            linger: Linger::default(),
+            linger_timer,
+            decided_at: now,
             views,
             started: now,
             time: LeaderTime::new(rules.counts_downtime, rules.clock_ahead),
@@ -233,6 +242,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         }
         let timer = self.next_timer();
         let enough = self.enough_requests();
+        let lingers_until = self.lingers_until();
         let forwarded_room = self.entries.room().min(TAKE_AT_ONCE);
         let is_stopping = self.ends_at.is_some();
         let (inheriting, opening, link) = match &mut self.route {
@@ -263,6 +273,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 _ => Event::Forwarded,
             },
             is_open = self.requests.wait(enough), if !is_stopping => if is_open { Event::Requests } else { Event::Stop },
+            () = optional(lingers_until, |at| self.linger_timer.at(at)) => Event::Timer,
             () = self.alarm.at_the_latest(timer) => Event::Timer,
         }
     }
@@ -283,63 +294,17 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         })
     }
 
-    /// Returns how many requests must wait before they alone wake the task. This is the number at which the task
-    /// would send something. Any other event, including a deadline, also makes the task take waiting requests.
-    fn enough_requests(&self) -> usize {
-        if !self.session.has_callers() {
-            return 1;
-        }
-        let unsent = self.session.unsent();
-        let (wanted, waiting) = match &self.route {
-            // The requests wait for an event of another kind.
-            Route::Nowhere { .. } | Route::Inheriting(_) | Route::Connecting(_) => return usize::MAX,
-            Route::Local => (self.entries.requests_wanted(), self.entries.waiting(unsent)),
-            Route::Connected(_) => (self.group_requests_wanted(), unsent),
-        };
-        wanted.saturating_sub(waiting).max(1)
-    }
-
-    /// Returns how many requests must wait before another group goes to the leader.
-    fn group_requests_wanted(&self) -> usize {
-        match self.session.groups_in_flight() {
-            0 | 1 => 1,
-            limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
-            _ => entries::WELL_FILLED_REQUESTS,
-        }
-    }
-
-    /// Takes the waiting requests from the queue.
-    ///
-    /// Under load the task first yields to callers that are about to send. An answered entry wakes many callers, and
-    /// their next requests then share one entry. If no entry is in flight, the task yields again as long as that brings
-    /// more requests. It never waits for a timer.
-    async fn gather(&mut self) {
-        let is_loaded = self.session.has_callers() || self.entries.has_many_callers();
-        let may_repeat = is_loaded && matches!(self.route, Route::Local) && !self.entries.has_in_flight();
-        for _ in 0..GATHER_TURNS_MAX {
-            if is_loaded {
-                tokio::task::yield_now().await;
-            }
-            self.requests.take(&mut self.request_buffer);
-            let has_more = !self.request_buffer.is_empty();
-            for pending in self.request_buffer.drain(..) {
-                self.session.enqueue(pending);
-            }
-            if !may_repeat || !has_more || self.session.unsent() >= entries::WELL_FILLED_REQUESTS {
-                return;
-            }
-        }
-    }
-
     /// Returns when the task must wake if no event occurs.
     fn next_timer(&self) -> Option<Instant> {
         let sweep = self.session.has_callers().then_some(self.next_sweep_at);
         let route = match &self.route {
             Route::Nowhere { retry_at } => *retry_at,
-            Route::Local => self.next_tick_at(),
+            Route::Local if self.entries.has_in_flight() => self.second_entry_at(),
+            // An entry without requests would take the sync that the returning callers need.
+            Route::Local => self.linger.until().or_else(|| self.next_tick_at()),
             Route::Inheriting(_) | Route::Connecting(_) | Route::Connected(_) => None,
         };
-        [sweep, route].into_iter().flatten().min()
+        [sweep, route, self.lingers_until()].into_iter().flatten().min()
     }
 
     /// Returns when an entry without requests is due, for the replicated clock or for work of the state machine.
@@ -391,6 +356,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         if matches!(self.route, Route::Nowhere { retry_at: Some(retry_at) } if now >= retry_at) {
             self.choose_route();
         }
+        self.decided_at = now;
+        self.linger.update(self.waiting(), now);
     }
 
     fn leader_changed(&mut self) {
@@ -468,6 +435,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     /// Leaves the current route. Its unanswered requests are sent again later.
     fn leave_route(&mut self) {
         self.entries.abandon();
+        self.linger.end();
         self.session.reset(Instant::now());
         self.reach.answered(false);
         self.route = Route::Nowhere { retry_at: None };
@@ -499,8 +467,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         if !self.has_ticks && !self.session.has_callers() {
             return Ok(());
         }
-        let now = Instant::now();
-        while self.entries.wants_entry(self.session.unsent()) {
+        let now = self.decided_at;
+        while self.waiting() >= self.entry_requests_wanted() {
             let stamp = self.time.stamp(self.moment());
             let entropy = &*self.entropy;
             let built = self
@@ -513,7 +481,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 return Ok(());
             }
         }
-        if self.next_tick_at().is_some_and(|at| now >= at) {
+        if self.linger.until().is_none() && self.next_tick_at().is_some_and(|at| now >= at) {
             let stamp = self.time.stamp(self.moment());
             self.append(stamp.batch(), Vec::new()).await?;
         }
@@ -523,11 +491,12 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     /// Proposes one entry. Returns `false` if the route was left.
     async fn append(&mut self, batch: Batch, groups: Vec<(Origin<M>, usize)>) -> Result<bool, Stopped> {
         self.last_entry_at = Instant::now();
+        self.linger.end();
         let bytes = batch.encoded_len_max();
         let appended = self.consensus.append(batch).await;
         match appended {
             Ok(outcome) => {
-                self.entries.begun(groups, bytes, outcome);
+                self.entries.begun(groups, bytes, outcome, self.decided_at);
                 Ok(true)
             }
             Err(error) => {
@@ -554,6 +523,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         self.retry_pause = RETRY_PAUSE_FIRST;
         self.time.applied();
         let now = Instant::now();
+        let sync_time = self.entries.note_sync_time(self.consensus.sync_time());
+        self.expect_callers(replies.len(), sync_time, now);
         let mut replies = replies.into_iter();
         for (origin, requests) in finished.groups {
             let group = replies.by_ref().take(requests);
@@ -599,18 +570,6 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         }
     }
 
-    /// Returns the room of the next group to the leader, if one is due.
-    fn next_group_budget(&self, now: Instant) -> Option<Budget> {
-        let unsent = self.session.unsent();
-        if unsent >= self.group_requests_wanted() {
-            return Some(Budget::FULL);
-        }
-        // The leader is slow. Requests that waited here for its answer would miss its next entry, and with it a whole sync.
-        let is_late = unsent > 0 && now.duration_since(self.last_group_at) >= entries::SLOW;
-        let has_room = self.session.groups_in_flight() < limits::FORWARDED_GROUPS_PER_PEER_MAX;
-        (is_late && has_room).then_some(Budget::SMALL)
-    }
-
     fn send_groups(&mut self) {
         let now = Instant::now();
         while let Some(mut budget) = self.next_group_budget(now)
@@ -629,6 +588,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             link.outbox = Some(frame::encode_group(&group));
             self.reach.sent(now);
             self.last_group_at = now;
+            self.linger.end();
             self.send_outbox();
         }
     }
@@ -652,7 +612,11 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         };
         match frame::decode_replies::<M>(message.clone()) {
             Ok((replies, complete)) => {
-                let mut taken = self.session.answer(replies, Instant::now());
+                let now = Instant::now();
+                // This node's disk stands for that of the leader, unless the leader answers faster.
+                let sync_time = self.consensus.sync_time().min(self.reach.unanswered_for());
+                self.expect_callers(replies.len(), sync_time, now);
+                let mut taken = self.session.answer(replies, now);
                 if complete && taken.is_ok() {
                     taken = self.session.end_group();
                 }
@@ -708,10 +672,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     /// Closes the queue, so that later callers get an error immediately, and takes the rest of it.
     fn close_queue(&mut self) {
         self.requests.close();
-        self.requests.take(&mut self.request_buffer);
-        for pending in self.request_buffer.drain(..) {
-            self.session.enqueue(pending);
-        }
+        self.take_requests();
     }
 
     fn shut_down(mut self) {

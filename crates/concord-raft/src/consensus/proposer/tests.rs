@@ -113,16 +113,18 @@ async fn requests_gather_while_entries_are_in_flight() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_entry_waits_for_more_requests_only_while_entries_are_quick() {
+async fn a_second_entry_waits_for_more_requests_only_on_a_near_network() {
     for (entry_time, waiting, entries) in [(0, 31, 1), (0, 32, 2), (50, 1, 2)] {
         let node = TestNode::alone();
         applied(node.propose("first", SECOND).await.unwrap());
         node.consensus.set_mode(Mode::Hold);
-        let timed = node.propose("timed", SECOND);
-        node.settle().await;
-        tokio::time::advance(Duration::from_millis(entry_time)).await;
-        node.consensus.release();
-        applied(timed.await.unwrap());
+        for _ in 0..2 {
+            let timed = node.propose("timed", SECOND);
+            node.settle().await;
+            tokio::time::advance(Duration::from_millis(entry_time)).await;
+            node.consensus.release();
+            applied(timed.await.unwrap());
+        }
 
         let mut callers = vec![node.propose("ahead", SECOND)];
         node.settle().await;
@@ -133,8 +135,6 @@ async fn a_second_entry_waits_for_more_requests_only_while_entries_are_quick() {
             entries,
             "{waiting} requests, {entry_time} ms"
         );
-        sleep(Duration::from_millis(50)).await;
-        assert_eq!(node.consensus.held(), 2, "the first entry is late");
         node.consensus.set_mode(Mode::Apply);
         node.consensus.release();
         for caller in callers {
