@@ -44,7 +44,9 @@ use crate::consensus::adapter::serve::Raft;
 use crate::consensus::adapter::state_machine::Deadline;
 use crate::consensus::adapter::vote_sync::VoteSync;
 use crate::consensus::checksum::Checksums;
-use crate::consensus::interface::{AppendError, AppendOutcome, Consensus, Leadership, ReadIndexError, Views};
+use crate::consensus::interface::{
+    AppendError, AppendOutcome, Consensus, FollowerState, Leadership, ReadIndexError, Views,
+};
 use crate::consensus::leader_contact::LeaderContact;
 use crate::consensus::sole_voter::SoleVoter;
 use crate::consensus::versions::Versions;
@@ -284,6 +286,30 @@ impl<M: Machine> Consensus<M> for Engine<M> {
             return async move { Ok(LogIndex::new(index)) }.boxed();
         }
         self.tasks.scope(Arc::clone(&self.confirmer).read_index()).boxed()
+    }
+
+    fn follower_state(&self) -> Option<FollowerState> {
+        // Such a node answers no heartbeat either.
+        if self.stop.reason().is_some() || self.is_frozen() {
+            return None;
+        }
+        // I13: a copy of a member's directory can call the leader, but only the member gets its heartbeats.
+        if !self.history.is_confirmed() {
+            return None;
+        }
+        // I6: the log has a vote before any peer learns of it. openraft's metrics may show it later.
+        let (vote, last) = self.log.vote_and_last()?;
+        Some(FollowerState {
+            term: Term::new(vote.leader_id.term),
+            store_id: self.identity.current().store_id,
+            last,
+        })
+    }
+
+    fn read_index_for(&self, follower: NodeId, state: FollowerState) -> BoxFuture<'_, Option<LogIndex>> {
+        self.tasks
+            .scope(self.confirmer.read_index_for(follower, state))
+            .boxed()
     }
 
     fn inherited(&self, term: Term) -> BoxFuture<'_, Duration> {

@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::consensus::interface::{
-    AppendError, AppendOutcome, BatchReplies, Consensus, LeaderRef, Leadership, Publisher, ReadIndexError,
-    Views,
+    AppendError, AppendOutcome, BatchReplies, Consensus, FollowerState, LeaderRef, Leadership, Publisher,
+    ReadIndexError, Views,
 };
 use crate::consensus::sole_voter::SoleVoter;
 use crate::host::Host;
@@ -361,6 +361,18 @@ impl Consensus<Tally> for FakeConsensus {
         let (answer, round) = oneshot::channel();
         let _ = self.read_rounds.send(answer);
         async { round.await.unwrap_or(Err(ReadIndexError::Stopped)) }.boxed()
+    }
+
+    fn follower_state(&self) -> Option<FollowerState> {
+        Some(FollowerState {
+            term: self.leadership.borrow().term,
+            store_id: 1,
+            last: crate::types::log_id(1, 1),
+        })
+    }
+
+    fn read_index_for(&self, _: NodeId, _: FollowerState) -> BoxFuture<'_, Option<LogIndex>> {
+        async { None }.boxed()
     }
 
     fn inherited(&self, _: Term) -> BoxFuture<'_, Duration> {

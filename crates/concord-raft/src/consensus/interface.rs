@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use concord_core::batch::Batch;
-use concord_core::ids::{LogIndex, Term, Timestamp};
+use concord_core::ids::{LogIndex, NodeId, Term, Timestamp};
 use concord_core::machine::Machine;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use crate::consensus::sole_voter::SoleVoter;
 use crate::host::Host;
 use crate::ports::PeerAddress;
+use crate::types::LogId;
 
 /// The replies to one batch, in the order of its groups and requests.
 pub(crate) type BatchReplies<M> = Vec<<M as Machine>::Reply>;
@@ -39,6 +40,13 @@ pub(crate) trait Consensus<M: Machine>: Send + Sync + 'static {
     /// contains every write acknowledged before this call.
     fn read_index(&self) -> BoxFuture<'static, Result<LogIndex, ReadIndexError>>;
 
+    /// Returns what this node would show a leader by its answer to a heartbeat now. `None`: no leader may count it.
+    fn follower_state(&self) -> Option<FollowerState>;
+
+    /// Returns a read index for the reads that reached a follower before it had this state, without any message.
+    /// `None`: that follower and this node are no quorum that confirms this node as the leader.
+    fn read_index_for(&self, follower: NodeId, state: FollowerState) -> BoxFuture<'_, Option<LogIndex>>;
+
     /// Waits until this node has applied an entry of this term or a later one, and so all entries of earlier leaders.
     /// Returns how long ago it last heard from a leader: none of those entries is younger. Waits for ever if
     /// consensus stops.
@@ -58,6 +66,16 @@ pub(crate) trait Consensus<M: Machine>: Send + Sync + 'static {
 
     /// Returns where this node runs blocking work.
     fn host(&self) -> Host;
+}
+
+/// What a follower states with its request for a read index (ADR 148).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FollowerState {
+    /// The term of its latest vote.
+    pub(crate) term: Term,
+    pub(crate) store_id: u128,
+    /// The last entry of its log.
+    pub(crate) last: LogId,
 }
 
 /// The current term and its leader.

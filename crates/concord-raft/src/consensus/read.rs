@@ -6,7 +6,7 @@
 //!  strong, and this node is the only voter and leads ──────> the published view
 //!  strong ──> gather ── round ──> read index ── applied? ──> the published view
 //!                         │ this node leads: a quorum confirms it
-//!                         └ another node leads: it answers a request for the read index
+//!                         └ another node leads: it answers a request for the read index, among three voters at once
 //! ```
 //!
 //! A round answers all reads that arrived before it began. Later reads wait for the next round, because an earlier
@@ -28,10 +28,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_core::ids::{LogIndex, Revision};
+use concord_core::ids::{LogIndex, NodeId, Revision};
 use concord_core::machine::Machine;
 use tokio::sync::{Semaphore, oneshot, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::consensus::interface::{Consensus, Published, ReadIndexError, Views};
 use crate::consensus::request_queue;
@@ -367,12 +367,18 @@ impl<M: Machine> Reads<M> {
     }
 
     /// Answers another node's request for a read index.
-    pub(crate) async fn answer(&self, request: Bytes) -> Bytes {
-        let answer = match message::decode_request(&request) {
-            Some(wait) => self.index(Instant::now() + wait).await,
-            None => Err(ReadIndexError::NotLeader),
+    pub(crate) async fn answer(&self, consensus: &impl Consensus<M>, peer: NodeId, request: &Bytes) -> Bytes {
+        let Some(request) = message::Request::decode(request) else {
+            return message::unknown_request();
         };
-        message::encode_answer(answer)
+        let deadline = Instant::now() + request.wait;
+        // I6: the state may be older than the other reads that wait here, so they do not share this index.
+        if let Some(state) = request.state
+            && let Ok(Some(index)) = timeout_at(deadline, consensus.read_index_for(peer, state)).await
+        {
+            return request.encode_answer(Ok(index));
+        }
+        request.encode_answer(self.index(deadline).await)
     }
 }
 

@@ -271,7 +271,7 @@ impl<M: Machine> Server<M> {
                 self.check_member(&peer).await?;
                 self.check_serves()?;
                 self.engine.news.follower_reads();
-                Ok(self.reads.answer(request.clone()).await)
+                Ok(self.reads.answer(&*self.engine, peer.node_id, request).await)
             }
             (Lane::Control, _) => {
                 self.check_member(&peer).await?;

@@ -61,7 +61,7 @@ use crate::limits;
 use crate::ports::{Disk, DiskLock};
 use crate::stats::LogStats;
 use crate::storage_error::StorageError;
-use crate::types::LogPosition;
+use crate::types::{LogId, LogPosition, Vote};
 use preallocator::{Maker, Preallocator};
 use shared_writer::{Router, SharedWriter};
 use state::Shared;
@@ -165,6 +165,12 @@ impl LogHandle {
     /// Returns the place of the last entry, also if it was purged or the log is closed.
     pub(crate) fn last(&self) -> Option<LogPosition> {
         self.shared.state.lock().carried.last.map(LogPosition::from)
+    }
+
+    /// Returns the latest vote and the last entry, if the log has had both.
+    pub(crate) fn vote_and_last(&self) -> Option<(Vote, LogId)> {
+        let carried = &self.shared.state.lock().carried;
+        carried.vote.zip(carried.last)
     }
 
     /// Returns the log index of the last entry, also if it was purged.

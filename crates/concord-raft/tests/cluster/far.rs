@@ -24,13 +24,30 @@ async fn slowest_read(cluster: &Cluster, n: usize, spacing: Duration) -> Duratio
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_takes_one_round_trip_at_the_leader_and_two_at_a_follower() {
+async fn a_read_takes_one_round_trip_at_each_of_three_voters() {
     let cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
     cluster.put(leader, "k", "v").await;
     cluster.converge().await;
     cluster.network.set_delay(Duration::from_millis(75));
-    for (n, expected_ms) in [(leader, 150..=156), ((leader + 1) % 3, 300..=312)] {
+    for n in 0..3 {
+        let slowest = slowest_read(&cluster, n, Duration::from_millis(3)).await;
+        assert!((150..=156).contains(&slowest.as_millis()), "{slowest:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_takes_two_round_trips_at_a_follower_among_five_voters() {
+    let mut cluster = Cluster::new(5);
+    cluster.form_all().await;
+    let leader = cluster.leader().await;
+    cluster
+        .until(leader, "five voters", |status| status.voters().count() == 5)
+        .await;
+    cluster.put(leader, "k", "v").await;
+    cluster.converge().await;
+    cluster.network.set_delay(Duration::from_millis(75));
+    for (n, expected_ms) in [(leader, 150..=156), ((leader + 1) % 5, 300..=312)] {
         let slowest = slowest_read(&cluster, n, Duration::from_millis(3)).await;
         assert!(expected_ms.contains(&slowest.as_millis()), "{slowest:?}");
     }

@@ -199,10 +199,14 @@ impl CopyDetector {
         self.is_outdated.load(Memory::Acquire)
     }
 
+    /// Returns whether a leader's heartbeat has matched this node's log since the start.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.is_confirmed.load(Memory::Acquire)
+    }
+
     /// Rejects an answer that reports a conflict until a heartbeat has shown that the conflict is an ordinary one.
     pub(crate) fn check_conflict(&self, outcome: &AppendOutcome) -> Result<(), Refusal> {
-        let is_early =
-            matches!(outcome, AppendOutcome::Conflict(_)) && !self.is_confirmed.load(Memory::Acquire);
+        let is_early = matches!(outcome, AppendOutcome::Conflict(_)) && !self.is_confirmed();
         if is_early {
             return Err(Refusal::for_now(
                 "this node has just started and waits for a heartbeat from the leader",

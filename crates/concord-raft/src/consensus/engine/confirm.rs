@@ -6,6 +6,9 @@
 //!
 //! openraft runs the round while no quorum has answered it recently. It may then have to stay silent, so that the other
 //! voters can elect a leader.
+//!
+//! The request of a follower stands for its answer to a heartbeat, but only for its own reads. If that completes a quorum,
+//! they need no round. See `docs/adr/0148-a-follower-confirms-its-own-reads.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +25,7 @@ use tokio::sync::Semaphore;
 use crate::consensus::adapter::network::AddressBook;
 use crate::consensus::adapter::serve::Raft;
 use crate::consensus::addressed;
-use crate::consensus::interface::ReadIndexError;
+use crate::consensus::interface::{FollowerState, ReadIndexError};
 use crate::consensus::message;
 use crate::consensus::message::raft::{AppendAnswer, AppendOutcome, AppendRequest};
 use crate::limits;
@@ -48,6 +51,33 @@ struct Questions {
     membership: Arc<StoredMembership>,
     /// By voter.
     heartbeats: BTreeMap<u64, AppendRequest>,
+}
+
+impl Questions {
+    /// Returns whether a follower in this state would accept its heartbeat, and is a quorum together with this leader.
+    fn are_answered_by(&self, follower: u64, state: FollowerState) -> bool {
+        let membership = self.membership.membership();
+        // I13: the vote belongs to one directory of the member.
+        if membership.get_node(&follower).map(|peer| peer.store_id) != Some(state.store_id) {
+            return false;
+        }
+        // Only the other voters have a heartbeat.
+        let Some(heartbeat) = self.heartbeats.get(&follower) else {
+            return mutant!("learner-confirms-its-read");
+        };
+        // I6: a follower with a later term may have elected another leader.
+        if state.term.get() != heartbeat.vote.leader_id.term && !mutant!("follower-confirms-any-term") {
+            return false;
+        }
+        // I13: its directory may be an older copy. A real heartbeat finds out.
+        if Some(state.last) < heartbeat.prev {
+            return false;
+        }
+        is_quorum(
+            membership.get_joint_config(),
+            &BTreeSet::from([self.own, follower]),
+        )
+    }
 }
 
 impl<M: Machine> Confirmer<M> {
@@ -77,15 +107,22 @@ impl<M: Machine> Confirmer<M> {
             Some((read, questions)) => self.confirm(questions).await.map(|()| read)?,
             None => self.ask_openraft(ReadPolicy::ReadIndex).await?,
         };
-        if mutant!("read-index-is-what-is-applied") {
-            return Ok(self.applied());
-        }
-        Ok(LogIndex::new(read.index))
+        Ok(self.index_of(read))
     }
 
-    fn applied(&self) -> LogIndex {
-        let applied = self.raft.metrics().borrow_watched().last_applied;
-        LogIndex::new(applied.map_or(0, |id| id.index))
+    /// Returns a read index that this leader and one follower confirm. Must run in the scope of the task group.
+    pub(crate) async fn read_index_for(&self, follower: NodeId, state: FollowerState) -> Option<LogIndex> {
+        let read = self.ask_openraft(ReadPolicy::LeaseRead).await.ok()?;
+        let is_confirmed = self.questions(read)?.are_answered_by(follower.get(), state);
+        is_confirmed.then(|| self.index_of(read))
+    }
+
+    fn index_of(&self, read: LogId) -> LogIndex {
+        if mutant!("read-index-is-what-is-applied") {
+            let applied = self.raft.metrics().borrow_watched().last_applied;
+            return LogIndex::new(applied.map_or(0, |id| id.index));
+        }
+        LogIndex::new(read.index)
     }
 
     /// Returns the last committed entry, or the first entry of this leader if that is later.
@@ -177,7 +214,69 @@ fn is_quorum(voter_sets: &[BTreeSet<u64>], confirmed: &BTreeSet<u64>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use concord_core::ids::Term;
+
     use super::*;
+    use crate::types::{Membership, Peer, log_id};
+
+    /// Returns the questions of node 1 in term 4. The cluster has five members, which have acknowledged entry 9.
+    fn questions(voter_sets: &[&[u64]]) -> Questions {
+        let peer = |id: u64| Peer {
+            address: format!("node-{id}:1"),
+            store_id: id.into(),
+        };
+        let nodes: BTreeMap<u64, Peer> = (1..=5).map(|id| (id, peer(id))).collect();
+        let sets: Vec<BTreeSet<u64>> = voter_sets
+            .iter()
+            .map(|set| set.iter().copied().collect())
+            .collect();
+        let membership = StoredMembership::new(None, Membership::new(sets, nodes).unwrap());
+        let heartbeat = || AppendRequest {
+            session: 0,
+            vote: Vote::new_committed(4, 1),
+            prev: Some(log_id(4, 9)),
+            commit: None,
+            entries: Vec::new(),
+        };
+        let others = membership.voter_ids().filter(|voter| *voter != 1);
+        let heartbeats = others.map(|voter| (voter, heartbeat())).collect();
+        Questions {
+            own: 1,
+            heartbeats,
+            membership: Arc::new(membership),
+        }
+    }
+
+    fn state(term: u64, store_id: u128, last_index: u64) -> FollowerState {
+        FollowerState {
+            term: Term::new(term),
+            store_id,
+            last: log_id(4, last_index),
+        }
+    }
+
+    /// I6.
+    #[test]
+    fn a_follower_confirms_its_reads_only_if_it_completes_a_quorum() {
+        let confirms = |sets: &[&[u64]]| questions(sets).are_answered_by(2, state(4, 2, 9));
+        assert!(confirms(&[&[1, 2, 3]]));
+        assert!(confirms(&[&[1, 2, 3], &[1, 2, 4]]));
+        assert!(!confirms(&[&[1, 3, 4]]), "a learner");
+        assert!(!confirms(&[&[2, 3, 4]]), "a leader without a vote");
+        assert!(!confirms(&[&[1, 2, 3, 4, 5]]));
+        assert!(!confirms(&[&[1, 2, 3], &[1, 3, 4]]));
+        assert!(!confirms(&[&[1, 2, 3], &[1, 2, 3, 4]]));
+    }
+
+    /// I6, I13.
+    #[test]
+    fn a_follower_confirms_nothing_with_another_term_directory_or_a_shortened_log() {
+        let three = questions(&[&[1, 2, 3]]);
+        assert!(three.are_answered_by(2, state(4, 2, 10)));
+        for other in [state(5, 2, 9), state(3, 2, 9), state(4, 7, 9), state(4, 2, 8)] {
+            assert!(!three.are_answered_by(2, other), "{other:?}");
+        }
+    }
 
     /// I6: during a change of the voters, either set can elect the next leader.
     #[test]

@@ -2,6 +2,7 @@
 
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -122,6 +123,8 @@ pub(super) struct Task<M: Machine, C> {
     stop: watch::Receiver<bool>,
     leadership: watch::Receiver<Leadership>,
     leader: Leadership,
+    /// Set when this leader shows that its release knows no request with a follower's state.
+    is_leader_older: Arc<AtomicBool>,
     views: Views<M::View>,
     /// Waiters that arrived after the newest round began. The next round answers them.
     gathering: Vec<Waiter<M>>,
@@ -162,6 +165,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             stop,
             leadership,
             leader,
+            is_leader_older: Arc::default(),
             views,
             gathering: Vec::new(),
             rounds: Vec::new(),
@@ -262,6 +266,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             return;
         }
         self.leader = leader;
+        self.is_leader_older = Arc::default();
         self.retry_at = None;
         self.retry_pause = RETRY_PAUSE_FIRST;
         // An answer of the old leader would still be correct, but it may never arrive.
@@ -296,7 +301,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         let index = match &self.leader.leader {
             None => return,
             Some(LeaderRef::Local) => local_round(self.consensus.read_index()),
-            Some(LeaderRef::Remote(peer)) => remote_round(&*self.transport, peer),
+            Some(LeaderRef::Remote(peer)) => self.remote_round(peer),
         };
         self.overlap_at = now + limits::READ_ROUND_GAP;
         self.rounds.push(Round {
@@ -304,6 +309,30 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             began,
             waiters: mem::take(&mut self.gathering),
         });
+    }
+
+    fn remote_round(&self, peer: &PeerAddress) -> BoxFuture<'static, Result<LogIndex, ReadIndexError>> {
+        let is_leader_older = Arc::clone(&self.is_leader_older);
+        let state = if is_leader_older.load(Ordering::Relaxed) {
+            None
+        } else {
+            // I6: all waiters of this round have arrived before the state is read.
+            self.consensus.follower_state()
+        };
+        let wait = limits::READ_ROUND_MAX;
+        let request = message::Request { wait, state };
+        let call = self.transport.call(peer, Lane::Forward, request.encode(), wait);
+        async move {
+            let answer = call.await.map_err(|error| {
+                tracing::debug!(%error, "no read index from the leader");
+                ReadIndexError::NoQuorum
+            })?;
+            if request.is_unknown_to(&answer) {
+                is_leader_older.store(true, Ordering::Relaxed);
+            }
+            message::decode_answer(answer)
+        }
+        .boxed()
     }
 
     /// Ends a round, and those before it: it began after their waiters had arrived (I6).
@@ -458,24 +487,6 @@ fn local_round(
         timeout(limits::READ_ROUND_MAX, index)
             .await
             .unwrap_or(Err(ReadIndexError::NoQuorum))
-    }
-    .boxed()
-}
-
-fn remote_round(
-    transport: &dyn Transport,
-    peer: &PeerAddress,
-) -> BoxFuture<'static, Result<LogIndex, ReadIndexError>> {
-    let wait = limits::READ_ROUND_MAX;
-    let call = transport.call(peer, Lane::Forward, message::encode_request(wait), wait);
-    async move {
-        match call.await {
-            Ok(answer) => message::decode_answer(answer),
-            Err(error) => {
-                tracing::debug!(%error, "no read index from the leader");
-                Err(ReadIndexError::NoQuorum)
-            }
-        }
     }
     .boxed()
 }

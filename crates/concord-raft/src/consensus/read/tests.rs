@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_core::ids::{LogIndex, Revision, Timestamp};
+use concord_core::ids::{LogIndex, NodeId, Revision, Timestamp};
 use concord_core::options::ReadPlan;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -32,11 +32,13 @@ impl TestNode {
         let ports = ports(Arc::clone(transport) as Arc<dyn Transport>);
         let (reads, task) = Reads::new(Arc::clone(&consensus), &ports, stop.subscribe());
         let serving = reads.clone();
+        let own = Arc::clone(&consensus);
         transport.on_call(
             id,
             Box::new(move |request| {
                 let serving = serving.clone();
-                Box::pin(async move { serving.answer(request).await })
+                let own = Arc::clone(&own);
+                Box::pin(async move { serving.answer(&*own, NodeId::new(9), &request).await })
             }),
         );
         tokio::spawn(task);
@@ -395,4 +397,28 @@ async fn steady_readers_with_a_bound_never_wait_and_cause_few_rounds() {
         assert!((0..5).all(|_| node.reads.read_now(bounded(200)).is_some()));
     }
     assert!((8..=10).contains(&rounds), "{rounds} rounds");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_of_an_older_release_gets_one_unknown_request_in_its_term() {
+    let transport = Arc::<FakeTransport>::default();
+    let follower = TestNode::start(2, &transport);
+    let (kinds, seen) = std::sync::mpsc::channel();
+    transport.on_call(
+        1,
+        Box::new(move |request| {
+            kinds.send(request[1]).unwrap();
+            let outcome = u8::from(request[1] != 0x42);
+            Box::pin(async move { vec![1, 0x43, outcome, 3, 0, 0, 0, 0, 0, 0, 0].into() })
+        }),
+    );
+    follower.publish(3);
+    for term in [1, 2] {
+        follower.consensus.sees(term, Some(LeaderRef::Remote(peer(1))));
+        settle().await;
+        for _ in 0..2 {
+            assert_eq!(applied(follower.read(STRONG, SECOND).await.unwrap()), 3);
+        }
+        assert_eq!(seen.try_iter().collect::<Vec<_>>(), [0x44, 0x42, 0x42]);
+    }
 }
