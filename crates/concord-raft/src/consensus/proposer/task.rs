@@ -613,9 +613,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         match frame::decode_replies::<M>(message.clone()) {
             Ok((replies, complete)) => {
                 let now = Instant::now();
-                // This node's disk stands for that of the leader, unless the leader answers faster.
-                let sync_time = self.consensus.sync_time().min(self.reach.unanswered_for());
-                self.expect_callers(replies.len(), sync_time, now);
+                // This node's disk stands for that of the leader.
+                self.expect_callers(replies.len(), self.consensus.sync_time(), now);
                 let mut taken = self.session.answer(replies, now);
                 if complete && taken.is_ok() {
                     taken = self.session.end_group();
