@@ -30,5 +30,6 @@ mod restarts;
 mod returns;
 mod rolling;
 mod shared_syncs;
+mod slow_transfer;
 mod versions;
 mod voters;

@@ -121,6 +121,7 @@ impl<M: Machine> Members<M> {
         }
         let began = Instant::now();
         let mut sent = false;
+        let mut first_leader = None;
         let deadline = began + CHANGE_TIMEOUT;
         loop {
             if let Some(reason) = self.engine.stop.reason() {
@@ -133,6 +134,13 @@ impl<M: Machine> Members<M> {
                 };
             }
             let mut leadership = self.engine.leadership();
+            // A transfer to any voter is complete when another node leads. To ask that one would cause a second election.
+            if matches!(change, MembershipChange::Transfer(None))
+                && let Some(leader) = self.engine.server_metrics().current_leader
+                && leader != *first_leader.get_or_insert(leader)
+            {
+                return Ok(());
+            }
             let answer = self.attempt(&change, &mut sent).await;
             if !matches!(
                 answer,

@@ -27,6 +27,7 @@ use crate::consensus::fast_failover;
 use crate::consensus::inquiry::{self, Responder};
 use crate::consensus::message::admin::{Join, Joined, MembershipChange, Return, Seat, VersionsKnown};
 use crate::consensus::message::profile::Profile;
+use crate::consensus::message::raft::{TransferAnswer, TransferRequest};
 use crate::consensus::message::recovery::{Notice, RecoveryRequest, RecoveryStep};
 use crate::consensus::message::{self, Body, Empty, Kind, Refusal};
 use crate::consensus::proposer::Proposer;
@@ -300,7 +301,7 @@ impl<M: Machine> Server<M> {
             Kind::PreVote if self.engine.vote_sync.blocks_pre_votes() => Err(Refusal::for_now(IN_ELECTION)),
             Kind::Vote => Ok(answer(serve::vote(raft, node, read(request)?, false).await)),
             Kind::PreVote => Ok(answer(serve::vote(raft, node, read(request)?, true).await)),
-            Kind::Transfer => Ok(answer(serve::transfer(raft, node, read(request)?).await)),
+            Kind::Transfer => Ok(answer(self.transfer(node, read(request)?).await)),
             Kind::SnapshotBegin
             | Kind::SnapshotChunk
             | Kind::SnapshotEnd
@@ -321,6 +322,17 @@ impl<M: Machine> Server<M> {
                 "the control lane does not accept messages of this kind",
             )),
         }
+    }
+
+    async fn transfer(&self, leader: NodeId, request: TransferRequest) -> Result<TransferAnswer, Refusal> {
+        let engine = &self.engine;
+        let deadline = engine.vote_sync.pause_for_transfer(engine.log.sync_time());
+        let raft = engine.raft.clone();
+        // The transfer continues if the leader stops, or no longer waits for the answer.
+        let transfer = engine
+            .tasks
+            .spawn(async move { serve::transfer(&raft, leader, request, deadline).await });
+        transfer.await.map_err(|_| Refusal::for_now(STOPPING))?
     }
 
     /// Rejects a snapshot from a leader with a different history.

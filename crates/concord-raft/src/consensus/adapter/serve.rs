@@ -15,6 +15,7 @@ use openraft::raft::{
 };
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::copy_detector::CopyDetector;
 use super::state_machine::recover::restore;
@@ -130,21 +131,26 @@ pub(crate) async fn vote<M: Machine>(
     })
 }
 
-/// Handles a transfer of leadership to this node or to another one.
+/// Handles a transfer of leadership to this node or to another one. The target waits for its log at least until `deadline`.
 pub(crate) async fn transfer<M: Machine>(
     raft: &Raft<M>,
     peer: NodeId,
     request: TransferRequest,
+    deadline: Instant,
 ) -> Result<TransferAnswer, Refusal> {
     check_sender(peer, &request.from)?;
-    let request = TransferLeaderRequest::new(request.from, request.to, request.last);
-    Ok(
-        match raft.handle_transfer_leader(request).await.map_err(stopped)? {
-            Ok(()) => TransferAnswer::Accepted,
-            Err(TransferLeaderError::VoteChanged { actual, .. }) => TransferAnswer::VoteChanged(actual),
-            Err(TransferLeaderError::LogNotFlushed { actual, .. }) => TransferAnswer::Behind(actual),
-        },
-    )
+    loop {
+        let request = TransferLeaderRequest::new(request.from, request.to, request.last);
+        return Ok(
+            match raft.handle_transfer_leader(request).await.map_err(stopped)? {
+                Ok(()) => TransferAnswer::Accepted,
+                Err(TransferLeaderError::VoteChanged { actual, .. }) => TransferAnswer::VoteChanged(actual),
+                // openraft has waited for one election timeout, which a slow sync outlasts.
+                Err(TransferLeaderError::LogNotFlushed { .. }) if Instant::now() < deadline => continue,
+                Err(TransferLeaderError::LogNotFlushed { actual, .. }) => TransferAnswer::Behind(actual),
+            },
+        );
+    }
 }
 
 /// Serves a leader's append stream until it ends. `heard` is called at each request.

@@ -8,6 +8,8 @@
 //! With slow disks these two syncs outlast every election timeout. Each further election begins with a pre-vote. So a node
 //! neither sends nor grants one while it syncs a vote, and for a moment after that. The election in progress can then
 //! finish, however long the syncs take. A failed pre-vote changes nothing, and openraft repeats it after a random pause.
+//!
+//! A transfer of leadership has no pre-vote, and ends the leader's lease on all voters. So they pause from its announcement on.
 
 use std::time::Duration;
 
@@ -19,6 +21,9 @@ use crate::mutants::mutant;
 
 /// The reason for which a node takes no part in a pre-vote.
 pub(crate) const IN_ELECTION: &str = "this node is syncing its vote in another election";
+
+/// The syncs until the target of a transfer asks for votes: two for its entries, one for its vote, and one in reserve.
+pub(crate) const TRANSFER_SYNCS: u32 = 4;
 
 /// The latest sync of a vote on this node.
 #[derive(Debug)]
@@ -51,6 +56,15 @@ impl VoteSync {
         let pause = began.elapsed().min(self.pause_max);
         *self.state.lock() = State::PausedUntil(Instant::now() + pause);
         synced
+    }
+
+    /// Leaves the target of a transfer time for its syncs, if they are as slow as those of this node. Returns the end of that time.
+    pub(crate) fn pause_for_transfer(&self, sync_time: Duration) -> Instant {
+        let end = Instant::now() + sync_time * TRANSFER_SYNCS;
+        if let State::PausedUntil(until) = &mut *self.state.lock() {
+            *until = end.max(*until);
+        }
+        end
     }
 
     /// Returns whether this node must neither send nor grant a pre-vote now.

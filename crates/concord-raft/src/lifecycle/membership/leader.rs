@@ -14,6 +14,7 @@ use openraft::raft::{ClientWriteResponse, Precondition};
 use openraft::{ChangeMembers, Instant};
 
 use super::{Members, replica};
+use crate::consensus::adapter::vote_sync::TRANSFER_SYNCS;
 use crate::consensus::message::Cause;
 use crate::consensus::message::admin::{Acquaintance, Joined, MembershipAnswer, MembershipChange, Seat};
 use crate::consensus::versions;
@@ -475,6 +476,8 @@ impl<M: Machine> Members<M> {
                 .ok_or_else(|| invalid("no other voter answers"))?,
         };
         self.check_keeps_up(target).await?;
+        let sync_time = self.engine.log.sync_time();
+        self.engine.vote_sync.pause_for_transfer(sync_time);
         let stopped = |_| MembershipError::NoLeader;
         self.engine
             .raft
@@ -485,8 +488,7 @@ impl<M: Machine> Members<M> {
         let moved = self.engine.until(|now| {
             (now.current_leader.is_some() && now.vote != metrics.vote) || now.running_state.is_err()
         });
-        // An election takes two syncs. After a timeout, the caller would ask the new leader for another transfer.
-        let limit = self.timing.election_max * 3 + self.engine.log.sync_time() * 2;
+        let limit = self.timing.election_max * 3 + sync_time * TRANSFER_SYNCS;
         match tokio::time::timeout(limit, moved).await {
             // Another node won the election, or this one won again because the target did not stand. The winner is asked next.
             Ok(_) if self.is_led_by(own) || to.is_some_and(|to| !self.is_led_by(to)) => {
