@@ -504,7 +504,12 @@ async fn keep(renewals: Renewals, id: LeaseId, ttl: Duration, asked: Instant, he
     let (concord, pause) = (renewals.concord(), ttl / 3);
     let mut next = asked + pause;
     let mut has_failed = false;
-    let mut timeout = pause;
+    // On slow disks, a renewal can wait for two syncs where the last request had one. A new attempt would only wait behind it.
+    let timeout_after = |asked: Instant| {
+        let took = clock::now(concord).saturating_duration_since(asked);
+        (took * 3).clamp(pause, ttl / 2)
+    };
+    let mut timeout = timeout_after(asked);
     let ended = loop {
         renewals.wait_until(next).await;
         let began = clock::now(concord);
@@ -515,9 +520,7 @@ async fn keep(renewals: Renewals, id: LeaseId, ttl: Duration, asked: Instant, he
             Ok((lease, asked)) => {
                 held.send_replace(Renewal::new(lease, asked));
                 next = asked + pause;
-                // On slow disks, the next renewal can wait for one sync more. A new attempt would only wait behind it.
-                let took = clock::now(concord).saturating_duration_since(asked);
-                timeout = (took * 2).clamp(pause, ttl / 2);
+                timeout = timeout_after(asked);
             }
             Err(error) if error.kind() == ErrorKind::LeaseNotFound => break error,
             // The lease may still be alive for the rest of its time, and a cluster without a leader lets no lease
