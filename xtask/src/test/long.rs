@@ -117,6 +117,7 @@ pub(super) const TESTS: &[&str] = &[
     "a_node_has_all_acknowledged_writes_after_a_power_cut_at_every_change",
     "a_restore_during_faults_is_complete_or_has_no_effect",
     "a_snapshot_is_safe_while_the_log_is_not_synced",
+    "a_deposed_leader_confirms_no_read_of_a_follower",
     "all_seeds_hold",
     "i29_no_job_is_lost_and_none_completes_twice_during_faults",
     "slow_disks_end_no_service",

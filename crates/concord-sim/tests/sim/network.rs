@@ -7,6 +7,7 @@
 //!
 //! Each link has a [`Bandwidth`] in each direction, which its streams share equally.
 
+mod misdirected;
 mod names;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -127,6 +128,8 @@ struct Net {
     blocked: Vec<Vec<bool>>,
     /// The held links, from one node to another.
     held: BTreeSet<(usize, usize)>,
+    /// The node that gets all requests for a read index.
+    reads_go_to: Option<usize>,
     bandwidths: Vec<Vec<Bandwidth>>,
     /// The links that were full in the last step.
     loads: BTreeMap<(usize, usize), Load>,
@@ -163,6 +166,7 @@ impl Network {
             names: Names::default(),
             blocked: vec![vec![false; nodes]; nodes],
             held: BTreeSet::new(),
+            reads_go_to: None,
             bandwidths: vec![vec![Bandwidth::FAST; nodes]; nodes],
             loads: BTreeMap::new(),
             incomplete: Vec::new(),
@@ -253,6 +257,7 @@ impl Network {
         self.set_bandwidth(Bandwidth::FAST);
         self.with(|net| {
             net.held.clear();
+            net.reads_go_to = None;
             for row in &mut net.blocked {
                 row.fill(false);
             }
@@ -678,6 +683,9 @@ impl Transport for SimTransport {
         request: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        if let Some(call) = self.network.misdirected_call(self.node, &request) {
+            return call;
+        }
         let (answer, outcome) = oneshot::channel();
         let from = self.node;
         let sent = self.network.with(|net| {

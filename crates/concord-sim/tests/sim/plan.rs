@@ -34,6 +34,8 @@ const REPLICAS_AT: u64 = 27;
 const DEPLOYS_AT: u64 = 11;
 /// With this one, such nodes have a bad day.
 const OUTAGES_AT: u64 = 22;
+/// With this one, followers ask deposed leaders for read indexes.
+const DEPOSED_LEADERS_AT: u64 = 28;
 
 /// The shortest maximum pause of a client whose node is alone.
 const SINGLE_NODE_THINK_MS: u64 = 50;
@@ -305,6 +307,8 @@ pub(crate) struct Plan {
     pub(crate) bandwidth: Bandwidth,
     /// Takes the place of the faults.
     pub(crate) slowness: Option<Slowness>,
+    /// Takes the place of the faults: see `world/deposed_leaders.rs`.
+    pub(crate) deposes_leaders: bool,
     /// With any of these, the nodes have `cluster.voters`, and faults happen only during changes.
     pub(crate) changes: Vec<Change>,
     /// Takes the place of the faults, the clients and the checks.
@@ -358,6 +362,7 @@ impl Plan {
             latency_ms_max: *random.pick(&[2, 4, 30]),
             bandwidth: Bandwidth::FAST,
             slowness: None,
+            deposes_leaders: false,
             changes: Vec::new(),
             outage: None,
             snapshot_after_entries: *random.pick(&[20, 100, 100_000]),
@@ -419,6 +424,7 @@ impl Plan {
             _ if self.seed % REPLICAS_EVERY == REPLICAS_AT => self.add_replicas(),
             _ if self.seed % REPLICAS_EVERY == DEPLOYS_AT => self.deploy(),
             _ if self.seed % REPLICAS_EVERY == OUTAGES_AT => self.have_outage(),
+            _ if self.seed % REPLICAS_EVERY == DEPOSED_LEADERS_AT => self.depose_leaders(),
             _ => {}
         }
     }
@@ -514,6 +520,20 @@ impl Plan {
         (self.workload.keys, self.workload.think_ms) = (1, 50);
         // A remote handle would leave the deposed leader.
         self.workload.remote_percent = 0;
+    }
+
+    /// Restricts the plan to deposed leaders, with the same reads. The cluster has replicas, grows, or begins with five voters.
+    fn depose_leaders(&mut self) {
+        self.answer_late();
+        self.deposes_leaders = true;
+        self.rolling = false;
+        self.workload.featured = false;
+        self.workload.has_election = false;
+        self.clients_per_node = 2;
+        let variant = self.seed / REPLICAS_EVERY % 3;
+        self.has_replicas = variant == 0;
+        self.nodes = if variant == 2 { 5 } else { 3 };
+        self.spares = if variant == 1 { 2 } else { 1 };
     }
 
     /// Restricts the plan to a follower that restarts with an older copy of its data directory.

@@ -103,6 +103,7 @@ fn run_phases(world: &mut World) -> Result<(), String> {
     create_tenants(world)?;
     match world.plan().slowness {
         Some(slowness) => slow::run(world, slowness)?,
+        None if world.plan().deposes_leaders => world.depose_leaders()?,
         None if !world.plan().changes.is_empty() => world.change_instances()?,
         None => {
             world.network().set_bandwidth(world.plan().bandwidth);

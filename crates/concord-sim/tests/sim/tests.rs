@@ -247,6 +247,27 @@ fn slow_disks_end_no_service() {
     totals.conclude();
 }
 
+/// I6: with a replica, with new voters, and with five voters.
+#[test]
+fn a_deposed_leader_confirms_no_read_of_a_follower() {
+    let mut totals = Totals::default();
+    for plan in (0..)
+        .map(Plan::from_seed)
+        .filter(|plan| plan.deposes_leaders)
+        .take(3)
+    {
+        totals.add(&scenario::run(plan).unwrap_or_else(|violation| panic!("{violation}")));
+    }
+    totals.conclude();
+    for mark in [
+        "suspended leader deposed",
+        "leader suspended during a change of members",
+        "read index asked of a former leader",
+    ] {
+        assert!(totals.marks.contains_key(mark), "{mark} never happened");
+    }
+}
+
 /// I14, I26: the first seed of each outage.
 #[test]
 fn the_instances_survive_each_outage() {

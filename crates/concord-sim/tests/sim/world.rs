@@ -5,6 +5,7 @@
 //! one thread, and every choice comes from the seed.
 
 mod damage;
+mod deposed_leaders;
 mod epochs;
 mod faults;
 mod instances;

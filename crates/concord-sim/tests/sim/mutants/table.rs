@@ -100,6 +100,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "Consul, default reads",
     ),
     mutant(
+        "learner-confirms-its-read",
+        "a deposed leader counts the request of a learner as a vote",
+        "ADR 148",
+    ),
+    mutant(
+        "follower-confirms-any-term",
+        "a deposed leader counts the request of a follower that has elected its successor",
+        "ADR 148",
+    ),
+    mutant(
         "read-index-is-what-is-applied",
         "a new leader serves reads before it knows what is committed",
         "Raft dissertation §6.4",
