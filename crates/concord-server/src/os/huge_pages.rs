@@ -13,8 +13,6 @@ use tokio::runtime::Runtime;
 
 /// The memory in use from which huge pages are worth their size: they then add about an eighth.
 const MUCH_MEMORY: u64 = 256 << 20;
-/// The size of the snapshots that soon take as much memory.
-const MUCH_STORED: u64 = 64 << 20;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Switches huge pages off for this process until it has much data.
@@ -22,7 +20,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Leaves them off if they are off already: by `MIMALLOC_ALLOW_THP=0`, or by the program that started this one.
 pub(crate) fn wait_for_much_data(runtime: &Runtime, data_dir: &Path) {
     let is_ours = transparent_huge_pages_are_disabled().is_ok_and(|disabled| !disabled);
-    if is_ours && stored(data_dir) < MUCH_STORED && disable_transparent_huge_pages(true).is_ok() {
+    if is_ours && stored(data_dir) < MUCH_MEMORY && disable_transparent_huge_pages(true).is_ok() {
         runtime.spawn(switch_on());
     }
 }
@@ -37,7 +35,8 @@ async fn switch_on() {
     }
 }
 
-/// Returns the size of the snapshots. A new node has none.
+/// Returns the size of the largest snapshot. Its state takes at least as much memory, so a restart gives huge pages only to a
+/// node that had them before.
 fn stored(data_dir: &Path) -> u64 {
     let Ok(files) =
         read_dir(concord_raft::offline::node_files(data_dir, &concord_raft::os::OsDisk).join("snapshots"))
@@ -46,7 +45,8 @@ fn stored(data_dir: &Path) -> u64 {
     };
     files
         .filter_map(|file| Some(file.ok()?.metadata().ok()?.len()))
-        .sum()
+        .max()
+        .unwrap_or(0)
 }
 
 /// Returns the size of the heap and the stacks, without the program itself.

@@ -24,6 +24,16 @@ async fn a_node_that_has_much_data_starts_with_huge_pages_unless_the_environment
     node.kill();
     // Snapshots are recognized by their names, and this is none. Only its size matters here.
     let large = File::create(node.data_dir().join("snapshots/large")).unwrap();
+    large.set_len(200 << 20).unwrap();
+    node.start();
+    ready(node).await;
+    assert_eq!(
+        has_huge_pages(node),
+        Some(false),
+        "it had none before its restart"
+    );
+
+    node.kill();
     large.set_len(1 << 30).unwrap();
     node.start();
     ready(node).await;
