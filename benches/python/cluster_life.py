@@ -1,6 +1,6 @@
 """Measures nodes in their ordinary life: `python benches/python/cluster_life.py PROGRAM [--only PART]`.
 
-All nodes have the default timing. The part `slow-syncs` needs Linux and a C compiler.
+All nodes have the default timing. The parts `slow-syncs` and `writers` need Linux and a C compiler.
 """
 
 import argparse
@@ -16,6 +16,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -151,16 +152,21 @@ def replace_leader(nodes: list[Node], how: signal.Signals) -> float:
     return pause
 
 
-def slow_syncs(program: str) -> None:
+@contextlib.contextmanager
+def delayed_syncs(delay_ms: int) -> Iterator[dict[str, str]]:
+    """Gives the variables with which each sync of a process takes this much longer."""
     source = Path(__file__).parent.parent / "sync_delay.c"
+    with tempfile.TemporaryDirectory() as folder:
+        library = os.path.join(folder, "sync_delay.so")
+        subprocess.run(["cc", "-shared", "-fPIC", f"-DDELAY_NS={delay_ms}000000L", source, "-o", library], check=True)
+        yield {"LD_PRELOAD": library}
+
+
+def slow_syncs(program: str) -> None:
     for delay_ms in (400, 1_200, 2_000):
-        with tempfile.TemporaryDirectory() as folder:
-            library = os.path.join(folder, "sync_delay.so")
-            subprocess.run(
-                ["cc", "-shared", "-fPIC", f"-DDELAY_NS={delay_ms}000000L", source, "-o", library], check=True
-            )
+        with delayed_syncs(delay_ms) as variables:
             began = time.monotonic()
-            with cluster(program, 3, {"LD_PRELOAD": library}) as nodes:
+            with cluster(program, 3, variables) as nodes:
                 formed = time.monotonic() - began
                 leader = leader_of(nodes)
                 term = leader.status()["term"]
@@ -171,6 +177,36 @@ def slow_syncs(program: str) -> None:
             f"syncs of {delay_ms} ms: a new cluster is ready in {formed:.0f} s; a put takes {put:.1f} s, "
             f"with {elections} elections; {pause:.1f} s without writes after a kill of the leader"
         )
+
+
+def mean_put(node: Node) -> float:
+    """Puts in a loop over one connection. Returns the mean seconds of a put."""
+    count = 150
+    connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=LIMIT_S)
+    with contextlib.closing(connection):
+        began = time.monotonic()
+        for _ in range(count):
+            body = json.dumps({"value": secrets.token_hex(50)})
+            connection.request("PUT", "/api/v1/kv/key", body, {"content-type": "application/json"})
+            answer = connection.getresponse()
+            text = answer.read()
+            if answer.status >= 300:
+                raise RuntimeError(f"a put has failed: {text!r}")
+        return (time.monotonic() - began) / count
+
+
+def writers(program: str) -> None:
+    delay_ms = 20
+    for count in (1, 3):
+        with delayed_syncs(delay_ms) as variables, cluster(program, count, variables) as nodes:
+            leader = leader_of(nodes)
+            followers = [node for node in nodes if node is not leader]
+            for node in [leader, *followers[:1]]:
+                for callers in (1, 4, 16):
+                    with ThreadPoolExecutor(callers) as pool:
+                        syncs = statistics.mean(pool.map(mean_put, [node] * callers)) * 1_000 / delay_ms
+                    role = node.status()["role"]
+                    print(f"{callers} callers at a {role} among {count}: a put takes {syncs:.2f} syncs")
 
 
 def held_lock(program: str) -> None:
@@ -199,7 +235,7 @@ def failover(program: str) -> None:
             print(f"without writes after {how.name}: {statistics.median(pauses):.2f} s, at most {max(pauses):.2f} s")
 
 
-PARTS = {"memory": memory, "slow-syncs": slow_syncs, "held-lock": held_lock, "failover": failover}
+PARTS = {"memory": memory, "slow-syncs": slow_syncs, "writers": writers, "held-lock": held_lock, "failover": failover}
 
 
 def main() -> None:
