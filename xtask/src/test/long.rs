@@ -109,6 +109,7 @@ pub(super) const TESTS: &[&str] = &[
     "a_flipped_bit_in_any_byte_of_a_large_log_is_found",
     "log_on_a_simulated_disk_passes_openrafts_suite",
     "log_on_files_passes_openrafts_suite",
+    "a_transfer_on_slow_disks_takes_one_election",
     "log_that_keeps_nothing_in_memory_passes_openrafts_suite",
     // The simulator.
     "short_disk::",

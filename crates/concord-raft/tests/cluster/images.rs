@@ -176,14 +176,15 @@ async fn a_received_snapshot_is_enough_to_start_from() {
     // These entries are only in its own log.
     let node = cluster.node(cut_off).clone();
     let last = node.status().last_index.get();
-    for n in 0..8 {
+    // So many requests justify a second entry in flight.
+    for n in 0..40 {
         let (node, request) = (node.clone(), put(&format!("lost{n}"), "v"));
         let deadline = Instant::now() + PATIENCE;
         tokio::spawn(async move { node.propose(request, deadline).await });
         pass(Duration::from_millis(5)).await;
     }
     let lost = node.status().last_index.get();
-    assert!(lost > last, "{lost}");
+    assert!(lost > last + 1, "{lost}");
     let leader = cluster.leader_other_than(cut_off).await;
     // The first entry of the new term has the log index of the first lost one.
     cluster.node(leader).snapshot_now().await.unwrap();
