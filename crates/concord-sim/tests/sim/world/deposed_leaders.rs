@@ -6,43 +6,71 @@
 
 use std::time::Duration;
 
-use concord_core::ids::Term;
+use concord_core::ids::{NodeId, Term};
 use concord_raft::status::Role;
 
 use super::World;
 use crate::plan::Fault;
-use crate::slow::{BOUND, leader_of};
+use crate::slow::{BOUND, leader_of, status_of};
 
-const ROUNDS: usize = 4;
-/// Time enough for an election, or for the promotion of a new member.
-const CHANGE_MS: u64 = 3_000;
+/// Time enough for an election, or for a step of a new member.
+const CHANGE_MS: u64 = 2_000;
 /// Time enough for some requests of each client. It is shorter than the lease of a leader.
 const REQUESTS: Duration = Duration::from_millis(400);
 
 impl World {
     pub(crate) fn depose_leaders(&mut self) -> Result<(), String> {
-        for round in 0..ROUNDS {
-            self.run_until("all nodes are ready", BOUND, Self::is_whole)?;
-            if round % 2 == 1 && !self.plan.has_replicas {
-                self.inject(Fault::Join);
-                if self.wait_for(|world| leader_of(world).is_ok_and(|(_, status)| status.changing_members))? {
-                    self.trace.mark("leader suspended during a change of members");
-                }
-            }
-            self.depose_leader(round)?;
+        self.run_until("all nodes are ready", BOUND, Self::is_whole)?;
+        if let Some(learner) = self.add_learner()? {
+            self.begin_replacement(learner)?;
+        }
+        self.depose_leader(false)?;
+
+        self.run_until("all nodes are ready", BOUND, Self::is_whole)?;
+        self.add_learner()?;
+        self.depose_leader(true)
+    }
+
+    /// Starts a spare node, if there is one, and returns when it is a learner.
+    fn add_learner(&mut self) -> Result<Option<NodeId>, String> {
+        if self.seats.iter().all(|seat| seat.incarnation > 0) {
+            return Ok(None);
+        }
+        self.inject(Fault::Join);
+        let learner = |world: &Self| Some(leader_of(world).ok()?.1.learners().next()?.node_id);
+        self.wait_for(|world| learner(world).is_some())?;
+        Ok(learner(self))
+    }
+
+    /// Lets the learner replace a follower, and returns when the leader has the joint membership.
+    fn begin_replacement(&mut self, learner: NodeId) -> Result<(), String> {
+        let (leader, _) = leader_of(self)?;
+        // The learner may join through the first node.
+        let follower = if leader == 1 { 2 } else { 1 };
+        let leaving = status_of(self, follower).node_id;
+        self.seats[follower].removal_requested = true;
+        let (_, node) = self.nodes().remove(leader);
+        self.spawn_at(leader, async move {
+            // The leader is deposed meanwhile. No check depends on the outcome.
+            let _ = node.replace_member(leaving.get(), learner.get()).await;
+        });
+        if self.wait_for(|world| leader_of(world).is_ok_and(|(_, status)| status.changing_members))? {
+            self.trace.mark("leader suspended during a change of members");
         }
         Ok(())
     }
 
-    fn depose_leader(&mut self, round: usize) -> Result<(), String> {
+    fn depose_leader(&mut self, with_member: bool) -> Result<(), String> {
         let Ok((leader, before)) = leader_of(self) else {
             return Ok(());
         };
         let running = self.nodes().into_iter().map(|(number, _)| number);
         let others: Vec<usize> = running.filter(|number| *number != leader).collect();
         let mut suspended = vec![leader];
-        // The newest member is a replica, or the one that joins.
-        suspended.extend(others.last().filter(|_| round > 0));
+        if with_member {
+            // The newest member is a replica, a learner or the latest voter.
+            suspended.extend(others.last());
+        }
         self.cut_off(&suspended);
         for number in &suspended {
             self.seats[*number].paused_until = Some(u64::MAX);
