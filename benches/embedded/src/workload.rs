@@ -79,6 +79,7 @@ pub(crate) fn operations(only: &str) -> impl Iterator<Item = (&'static str, Oper
         ("list of all rows", Operation::List),
         ("put, 1 caller", Operation::Put { callers: 1 }),
         ("put, 1 caller in a task", Operation::PutInTask),
+        ("put, 16 callers", Operation::Put { callers: 16 }),
         ("put, 64 callers", Operation::Put { callers: CALLERS }),
         ("put_many of 500", Operation::PutMany),
         ("update of one row, 1 caller", Operation::Update { callers: 1 }),
