@@ -1,5 +1,6 @@
 //! Values: bytes with a format.
 
+mod display;
 mod stored;
 
 use alloc::string::String;

@@ -58,6 +58,18 @@ mod tests {
     }
 
     #[test]
+    fn a_value_is_displayed_as_text_as_json_or_with_escapes() {
+        use concord_core::Value;
+
+        assert_eq!(Value::text("a \"b\"").to_string(), "a \"b\"");
+        assert_eq!(Value::binary(&b"a\xff"[..]).to_string(), "a\\xff");
+        for json in ["5", "{}", r#"{"a\"":[1.0,-2,null,true,[]],"b":"é'\\\n\u0001"}"#] {
+            let value = Value::document(&document_from_json(json).unwrap()).unwrap();
+            assert_eq!(value.to_string(), round_trip(json));
+        }
+    }
+
+    #[test]
     fn integers_stay_exact_to_their_last_digit() {
         for text in [
             "0",
