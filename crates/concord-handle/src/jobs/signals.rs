@@ -2,9 +2,13 @@
 //!
 //! `anyhow` and `#[error(transparent)]` hide the type of an error, but forward its `source()`. So each of these errors has
 //! a [`Signal`] as its source.
+//!
+//! Of a context, `anyhow` forwards only `Display`. So these errors also note their signal when they are displayed. Their text
+//! is never searched, because it can come from the input of a job.
 
+use std::cell::Cell;
 use std::error::Error;
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::time::Duration;
 
 use super::end::End;
@@ -17,7 +21,12 @@ const QUOTED_CAUSES_MAX: usize = 8;
 /// The error of an attempt. `?` converts any error to it. A dead job keeps its text.
 pub type JobError = Box<dyn Error + Send + Sync>;
 
-#[derive(Clone, Debug, thiserror::Error)]
+thread_local! {
+    /// The signal of the error that this thread has displayed last.
+    static DISPLAYED: Cell<Option<Signal>> = const { Cell::new(None) };
+}
+
+#[derive(Clone, Copy, Debug, thiserror::Error)]
 enum Signal {
     #[error("the job is snoozed")]
     Snooze(Duration),
@@ -26,9 +35,8 @@ enum Signal {
 }
 
 /// The error with which a job waits, without using an attempt: `Err(Snooze::new(pause).into())`. It also works as the
-/// cause of another error.
+/// cause or the context of another error.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the job waits for {pause:?}")]
 pub struct Snooze {
     pause: Duration,
     source: Signal,
@@ -42,10 +50,16 @@ impl Snooze {
     }
 }
 
+impl Display for Snooze {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        DISPLAYED.set(Some(self.source));
+        write!(f, "the job waits for {:?}", self.pause)
+    }
+}
+
 /// The error with which a job is dead at once, whatever attempts it has left: `Err(GiveUp::new(reason).into())`. It also
-/// works as the cause of another error.
+/// works as the cause or the context of another error.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{reason}")]
 pub struct GiveUp {
     reason: String,
     source: Signal,
@@ -59,16 +73,32 @@ impl GiveUp {
     }
 }
 
+impl Display for GiveUp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        DISPLAYED.set(Some(self.source));
+        f.write_str(&self.reason)
+    }
+}
+
 pub(super) fn end_of(error: &JobError) -> End {
     let reason = || {
         let quoted = causes(error).filter(|cause| !cause.is::<Signal>());
         Vec::from_iter(quoted.take(QUOTED_CAUSES_MAX).map(ToString::to_string)).join(": ")
     };
-    match cause_of::<Signal>(error) {
-        Some(Signal::Snooze(pause)) => End::Snoozed(*pause),
+    match causes(error).find_map(signal_of) {
+        Some(Signal::Snooze(pause)) => End::Snoozed(pause),
         Some(Signal::GiveUp) => End::GivenUp(reason()),
         None => End::Failed(reason()),
     }
+}
+
+fn signal_of(cause: &(dyn Error + 'static)) -> Option<Signal> {
+    if let Some(signal) = cause.downcast_ref() {
+        return Some(*signal);
+    }
+    DISPLAYED.set(None);
+    drop(cause.to_string());
+    DISPLAYED.take()
 }
 
 fn causes(error: &JobError) -> impl Iterator<Item = &(dyn Error + 'static)> {
@@ -103,6 +133,21 @@ mod tests {
             Wrapped::Other(any()).into(),
             any().context("sending").into(),
         ]
+    }
+
+    #[test]
+    fn snooze_and_give_up_work_as_a_context_but_their_text_does_not() {
+        use anyhow::{Context as _, anyhow};
+
+        let given_up = anyhow!("refused")
+            .context(GiveUp::new("no address"))
+            .context("sending");
+        let end = end_of(&given_up.into());
+        assert!(matches!(end, End::GivenUp(reason) if reason == "sending: no address: refused"));
+        let snoozed = None::<()>.context(Snooze::new(Duration::ZERO)).unwrap_err();
+        assert!(matches!(end_of(&snoozed.into()), End::Snoozed(Duration::ZERO)));
+        let text = Snooze::new(Duration::ZERO).to_string();
+        assert!(matches!(end_of(&text.into()), End::Failed(_)));
     }
 
     #[test]
