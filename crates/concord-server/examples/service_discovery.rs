@@ -1,18 +1,13 @@
 //! Service discovery: instances register themselves, and clients receive every change of the list.
 //! Run it: `cargo run --example service_discovery`.
 
-use std::pin::pin;
 use std::time::Duration;
 
-use concord_kv::recipes::Instance;
+use concord_kv::recipes::{Instance, Observation};
 use concord_kv::{Concord, Config, Error};
-use futures::{Stream, StreamExt as _};
 
 /// Waits for the next change, and returns the addresses of the registered instances.
-async fn next_addresses(
-    instances: impl Stream<Item = Result<Vec<Instance>, Error>>,
-) -> Result<Vec<String>, Error> {
-    let mut instances = pin!(instances);
+async fn next_addresses(instances: &mut Observation<Vec<Instance>>) -> Result<Vec<String>, Error> {
     let registered = instances.next().await.transpose()?.unwrap_or_default();
     let addresses = registered.iter().filter_map(|instance| instance.value.as_text());
     Ok(addresses.map(str::to_owned).collect())
@@ -27,7 +22,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // If the process of an instance ends without deregistering, its entry expires after this time.
     let registry = db.registry().ttl(Duration::from_secs(1));
     let first = registry.register("web", "host-1", "10.0.0.1:80").await?;
-    let mut web = pin!(registry.observe("web")?);
+    let mut web = registry.observe("web")?;
     println!("one instance: {:?}", next_addresses(&mut web).await?);
 
     let second = registry.register("web", "host-2", "10.0.0.2:80").await?;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_core::mutant;
-use futures::Stream;
 
+use super::Observation;
 use super::claim::Application;
 use super::guard::{Guard, within};
 use super::line::{self, Holder};
@@ -201,11 +201,9 @@ impl Election {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let directory = tempfile::tempdir()?;
     /// # let db = concord_kv::Concord::open(concord_kv::Config::at(directory.path())).await?;
-    /// use futures::TryStreamExt as _;
-    ///
-    /// let mut leaders = std::pin::pin!(db.election("scheduler").observe()?);
-    /// while let Some(leader) = leaders.try_next().await? {
-    ///     match leader {
+    /// let mut leaders = db.election("scheduler").observe()?;
+    /// while let Some(leader) = leaders.next().await {
+    ///     match leader? {
     ///         Some(leader) => println!("{:?} leads since {}", leader.text(), leader.token),
     ///         None => println!("there is no leader"),
     ///     }
@@ -220,9 +218,7 @@ impl Election {
     ///
     /// `invalid_request` for an invalid name. Later, the stream can return the errors of [`Concord::get`] and
     /// [`Concord::watch`].
-    pub fn observe(
-        &self,
-    ) -> Result<impl Stream<Item = Result<Option<Holder>, Error>> + Send + 'static, Error> {
+    pub fn observe(&self) -> Result<Observation<Option<Holder>>, Error> {
         let place = self.application.place.clone()?;
         Ok(line::observe(self.application.concord.clone(), place, first))
     }

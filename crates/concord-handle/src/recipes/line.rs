@@ -9,9 +9,9 @@ use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
 use concord_core::value::Value;
 use concord_core::view::ChangeKind;
-use futures::Stream;
 use futures::stream::{self, TryStreamExt as _};
 
+use super::Observation;
 use super::name::{Place, root_of};
 use crate::concord::background::is_history_lost;
 use crate::concord::{Concord, Watch};
@@ -179,7 +179,7 @@ pub(crate) fn observe<T: Clone + PartialEq + Send + 'static>(
     concord: Concord,
     place: Place,
     look: fn(&BTreeMap<Key, Holder>) -> T,
-) -> impl Stream<Item = Result<T, Error>> + Send + 'static {
+) -> Observation<T> {
     let observer = Observer {
         concord,
         place,
@@ -187,10 +187,11 @@ pub(crate) fn observe<T: Clone + PartialEq + Send + 'static>(
         look,
         reported: None,
     };
-    stream::try_unfold(observer, |mut observer| async move {
+    let states = stream::try_unfold(observer, |mut observer| async move {
         let seen = observer.next().await?;
         Ok(Some((seen, observer)))
-    })
+    });
+    Observation(Box::pin(states))
 }
 
 struct Observer<T> {

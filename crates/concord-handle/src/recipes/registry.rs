@@ -10,12 +10,13 @@ use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
 use concord_core::value::Value;
 use concord_core::view::ChangeKind;
+use futures::pin_mut;
 use futures::stream::TryStreamExt as _;
-use futures::{Stream, pin_mut};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::Observation;
 use super::claim::OwnLease;
 use super::guard::Fence;
 use super::line::{self, Holder, Line};
@@ -138,10 +139,7 @@ impl Registry {
     ///
     /// `invalid_request` for an invalid name. Later, the stream can return the errors of [`Concord::get`] and
     /// [`Concord::watch`].
-    pub fn observe(
-        &self,
-        service: impl Into<String>,
-    ) -> Result<impl Stream<Item = Result<Vec<Instance>, Error>> + Send + 'static, Error> {
+    pub fn observe(&self, service: impl Into<String>) -> Result<Observation<Vec<Instance>>, Error> {
         let place = Place::new(Kind::Service, service)?;
         let all = |holders: &BTreeMap<Key, Holder>| holders.values().filter_map(Instance::new).collect();
         Ok(line::observe(self.concord.clone(), place, all))
