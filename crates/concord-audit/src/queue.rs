@@ -158,6 +158,10 @@ impl Queue {
         self.state.lock().is_full(self.lines_max)
     }
 
+    pub(super) fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
+
     pub(super) fn barrier(&self, waiter: Waiter) {
         let mut state = self.state.lock();
         state.is_urgent = true;

@@ -601,11 +601,16 @@ impl Draft<'_> {
             origin: self.origin.as_deref(),
         });
         let shared = &self.active.shared;
-        let is_kept = shared.queue.push(event, bytes, waiter);
-        if !is_kept {
-            shared.lost_one();
+        if shared.queue.push(event, bytes, waiter) {
+            return true;
         }
-        is_kept
+        // A request that the stopped node has refused had no effect, so the closed log lacks nothing.
+        if !shared.queue.is_closed() {
+            shared.lost_one("lines arrive faster than they can be written");
+        } else if result != ErrorKind::ShuttingDown.code() {
+            shared.lost_one("its request has ended after the shutdown of the node");
+        }
+        false
     }
 }
 

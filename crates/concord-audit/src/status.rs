@@ -82,9 +82,9 @@ impl Shared {
         *last = Some((file, seq, hash));
     }
 
-    pub(super) fn lost_one(&self) {
+    pub(super) fn lost_one(&self, reason: &str) {
         if self.lost.fetch_add(1, Ordering::Relaxed) == 0 {
-            tracing::error!("lost an audit line: lines arrive faster than they can be written");
+            tracing::error!("lost an audit line: {reason}");
         }
     }
 

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::{BackupInfo, Backups};
 use crate::configuration::config::BackupConfig;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::lifecycle::local::{LocalNode, WeakNode};
 use crate::requests::compression::blocking;
 
@@ -118,6 +118,17 @@ impl LocalNode {
     }
 }
 
+/// Logs an error only if the backup itself has failed. The leader of a cluster that stops as a whole loses its quorum first.
+fn log_failure(error: &Error, retry_in: Duration) {
+    if error.kind() == ErrorKind::ShuttingDown {
+        tracing::debug!("the shutdown has interrupted a scheduled backup");
+    } else if matches!(error.kind(), ErrorKind::NoQuorum | ErrorKind::NotReady) {
+        tracing::warn!(%error, ?retry_in, "a scheduled backup waits for a quorum");
+    } else {
+        tracing::error!(%error, ?retry_in, "a scheduled backup failed");
+    }
+}
+
 struct Schedule {
     every: Duration,
     /// When to check the backups next.
@@ -172,7 +183,7 @@ impl Schedule {
             }
             Err(error) => {
                 let pause = self.pause();
-                tracing::error!(%error, retry_in = ?pause, "a scheduled backup failed");
+                log_failure(&error, pause);
                 self.due = Instant::now() + pause;
             }
         }
