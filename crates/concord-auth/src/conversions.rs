@@ -3,11 +3,15 @@
 use concord_core::error::{Error, ErrorKind};
 
 use crate::policy::InvalidTenantId;
-use crate::{Denied, InvalidName, InvalidPattern, InvalidRange, PolicyError};
+use crate::{Denied, InvalidName, InvalidPattern, InvalidRange, PolicyError, tenant_hint};
 
 impl From<Denied> for Error {
     fn from(denied: Denied) -> Self {
-        let error = Self::new(ErrorKind::Forbidden, denied.to_string());
+        let message = match tenant_hint::hint(&denied) {
+            Some(hint) => format!("{denied}; {hint}"),
+            None => denied.to_string(),
+        };
+        let error = Self::new(ErrorKind::Forbidden, message);
         let part = denied.missing.part.into_iter().rev();
         part.fold(error, |error, (part, place)| {
             error.with(part.name(), number(place))

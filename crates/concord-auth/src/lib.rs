@@ -73,6 +73,7 @@ mod principal;
 mod rights;
 mod seal;
 mod shared;
+mod tenant_hint;
 pub mod token;
 mod wire;
 

@@ -6,6 +6,7 @@ pub mod authorizer;
 pub mod compression;
 pub(crate) mod full_disk;
 pub mod not_found;
+mod quota_errors;
 pub mod rates;
 pub mod service;
 pub(crate) mod short_disk;

@@ -16,7 +16,8 @@ use concord_core::view::ReadView;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::error::{Error, ErrorKind, RETRY_AFTER_MS};
+use super::quota_errors::rate_limited;
+use crate::error::Error;
 use crate::limits::READ_BUCKETS_SWEPT;
 use crate::requests::authorizer::present;
 
@@ -126,10 +127,8 @@ impl ReadRates {
         if IS_COUNTED.try_with(Cell::get).unwrap_or(false) {
             return Ok(());
         }
-        self.spend(tenant, max, Instant::now()).map_err(|wait_ms| {
-            let message = format!("too many requests from this tenant, try again in {wait_ms} ms");
-            Error::new(ErrorKind::RateLimited, message).with(RETRY_AFTER_MS, wait_ms)
-        })?;
+        self.spend(tenant, max, Instant::now())
+            .map_err(|wait_ms| rate_limited(tenant, wait_ms))?;
         // Outside such work, each read counts.
         _ = IS_COUNTED.try_with(|is_counted| is_counted.set(true));
         Ok(())

@@ -24,8 +24,8 @@ use super::{FRESH, Service, is_refusal, number};
 use crate::error::{Error, ErrorKind};
 use crate::requests::authorizer::{Caller, unauthorized};
 use crate::requests::compression::{self, CompressionMode, Encoding};
-use crate::requests::full_disk;
 use crate::requests::not_found::{Named, refusal};
+use crate::requests::{full_disk, quota_errors};
 
 /// A command that was authorized by one revision of the policy.
 struct AuthorizedWrite {
@@ -98,8 +98,16 @@ impl Service {
         let mut who = None;
         let outcome = self
             .write_guarded(caller, request, packing, deadline, &mut who)
-            .await
-            .and_then(answered);
+            .await;
+        let outcome = outcome.and_then(|outcome| {
+            if let Err(rejection) = &outcome
+                && let Some(tenant) = who.as_deref().and_then(Principal::tenant)
+                && let Some(error) = quota_errors::of_caller(rejection, tenant)
+            {
+                return Err(error);
+            }
+            answered(outcome)
+        });
         if let Some(principal) = who {
             self.count_tenant(&principal, outcome.as_ref().err());
         }
@@ -136,7 +144,7 @@ impl Service {
                 // Boxed, because this case is rare and its future would enlarge every write.
                 && let Some(refusal) = Box::pin(self.refused_by_quota(principal, &bytes, deadline)).await?
             {
-                return Ok(Err(refusal));
+                return self.name_tenant(refusal, &bytes);
             }
             match self.send_for(caller, bytes.clone(), deadline).await? {
                 Err(Rejection::PolicyChanged { policy_revision }) => {
@@ -278,40 +286,36 @@ impl Service {
         self.reserve.admit(&request.command).map(|()| Disk::HasRoom)
     }
 
-    /// Like [`Service::send`], but turns the rejection by an index into an error that names the record.
+    /// Like [`Service::send`], but turns the rejection by an index or a quota into an error that names the record or
+    /// the tenant.
     async fn send_for(
         &self,
         caller: &Caller,
         bytes: Bytes,
         deadline: Instant,
     ) -> Result<Result<Reply, Rejection>, Error> {
+        // A store without a policy has no tenant.
         let kept = self
             .views
-            .peek(|latest| latest.view.has_indexes())
+            .peek(|latest| latest.view.has_indexes() || latest.view.policy_revision() > 0)
             .then(|| bytes.clone());
         let refused = match (self.send(bytes, deadline).await?, kept) {
             // Boxed, because this case is rare and its future would enlarge every write.
             (Err(rejection), Some(request)) if rejection.is_of_index() => {
                 Box::pin(self.refused_by_index(caller, request, rejection, deadline))
             }
-            (
-                Err(
-                    rejection @ Rejection::QuotaExceeded {
-                        quota: Quota::NamespaceBytes,
-                        limit,
-                    },
-                ),
-                Some(request),
-            ) => {
-                let named = Request::decode(&request).ok().and_then(|request| {
-                    self.views
-                        .peek(|latest| latest.view.name_index_quota(&request.command, limit))
-                });
-                return named.map_or(Ok(Err(rejection)), Err);
-            }
+            (Err(rejection), Some(request)) => return self.name_tenant(rejection, &request),
             (outcome, _) => return Ok(outcome),
         };
         Err(refused.await)
+    }
+
+    /// Turns the rejection by a quota of keys or bytes into an error that names the tenant. Returns any other unchanged.
+    fn name_tenant(&self, rejection: Rejection, request: &Bytes) -> Result<Result<Reply, Rejection>, Error> {
+        let named = self
+            .views
+            .peek(|latest| quota_errors::of_keys(&rejection, request, &latest.view));
+        named.map_or(Ok(Err(rejection)), Err)
     }
 
     async fn send(&self, bytes: Bytes, deadline: Instant) -> Result<Result<Reply, Rejection>, Error> {

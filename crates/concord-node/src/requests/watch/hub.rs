@@ -105,8 +105,9 @@ impl Hub {
         self.tenants.take(tenant.into(), may).ok_or_else(|| {
             let limit = quota.unwrap_or_else(|| self.open_by(tenant));
             let message = format!(
-                "the watches of this tenant on this node are limited to {limit}: \
-                 close some, or raise its quota max_watches_per_node"
+                "the watches of the tenant `{}` on this node are limited to {limit}: \
+                 close some, or raise its quota max_watches_per_node",
+                tenant.escape_ascii()
             );
             // Recipes and clients treat it like the limit of the node: they wait, or ask another node.
             let refused = Error::new(ErrorKind::Overloaded, message);
