@@ -14,10 +14,11 @@ use crate::Failure;
 pub(crate) const FORMAT: u32 = 57;
 
 /// The crates that are not published.
-const INTERNAL: [&str; 5] = [
+const INTERNAL: [&str; 6] = [
     "concord_bench",
     "concord_benches",
     "concord_checks",
+    "concord_criterion",
     "concord_launch",
     "concord_sim",
 ];
@@ -40,6 +41,14 @@ pub(crate) struct Definition {
     crate_id: u32,
     pub(crate) path: Vec<String>,
     kind: String,
+}
+
+/// Which paths count.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Scope {
+    All,
+    /// Not those that only serve Concord's own crates: see `docs/reference/compatibility.md`.
+    Promised,
 }
 
 pub(crate) struct Crates {
@@ -98,10 +107,12 @@ impl Crates {
 
     /// Returns all paths by which a program can name each item. A public type without a path gets one with `_`,
     /// because a program can still receive it and call its methods.
-    pub(crate) fn public_paths(&self) -> BTreeMap<ItemId, BTreeSet<String>> {
+    pub(crate) fn public_paths(&self, scope: Scope) -> BTreeMap<ItemId, BTreeSet<String>> {
         let mut paths = BTreeMap::new();
         for (krate, content) in self.all.iter().enumerate() {
-            self.walk((krate, content.root), self.name(krate), &mut paths);
+            if scope == Scope::All || self.name(krate) != "concord_node" {
+                self.walk((krate, content.root), self.name(krate), scope, &mut paths);
+            }
         }
         for ((path, kind), id) in &self.defined {
             let is_type = matches!(kind.as_str(), "struct" | "enum" | "trait");
@@ -112,7 +123,13 @@ impl Crates {
         paths
     }
 
-    fn walk(&self, module: ItemId, prefix: &str, paths: &mut BTreeMap<ItemId, BTreeSet<String>>) {
+    fn walk(
+        &self,
+        module: ItemId,
+        prefix: &str,
+        scope: Scope,
+        paths: &mut BTreeMap<ItemId, BTreeSet<String>>,
+    ) {
         for id in ids(&self.item(module)["inner"]["module"]["items"]) {
             let item = self.item((module.0, id));
             if item["visibility"] != "public" {
@@ -122,15 +139,25 @@ impl Crates {
             // An item of another project is listed as its `use`.
             let target = import["id"].as_u64().and_then(|id| self.resolve((module.0, id)));
             let target = target.unwrap_or((module.0, id));
+            if scope == Scope::Promised && (is_hidden(&item) || is_hidden(&self.item(target))) {
+                continue;
+            }
             if import["is_glob"] == true {
-                self.walk(target, prefix, paths);
+                self.walk(target, prefix, scope, paths);
             } else if let Some(name) = import["name"].as_str().or(item["name"].as_str()) {
                 let path = format!("{prefix}::{name}");
-                self.walk(target, &path, paths);
+                self.walk(target, &path, scope, paths);
                 paths.entry(target).or_default().insert(path);
             }
         }
     }
+}
+
+/// Returns whether an item has `#[doc(hidden)]`, or is a module called `interface`.
+pub(crate) fn is_hidden(item: &Value) -> bool {
+    let is_interface = item["name"] == "interface" && item["inner"]["module"].is_object();
+    let mut attributes = item["attrs"].as_array().into_iter().flatten();
+    is_interface || attributes.any(|attribute| attribute["other"] == "#[doc(hidden)]")
 }
 
 /// Returns the ids in a list.

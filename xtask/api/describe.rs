@@ -9,7 +9,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::Failure;
-use crate::crates::{Crates, FORMAT, ItemId, ids};
+use crate::crates::{Crates, FORMAT, ItemId, Scope, ids, is_hidden};
 use crate::listing::{Listing, OPEN};
 
 /// The name of the only module of an extract.
@@ -27,10 +27,17 @@ const MEMBERS: [(&str, bool); 7] = [
     ("/impl/items", true),
 ];
 
-/// Lists all crates. An item keeps its name in `released`. Writes a temporary file into `scratch`.
-pub(crate) fn all(crates: &Crates, released: &Listing, scratch: &Path) -> Result<Listing, Failure> {
+/// Lists the items of all crates in a scope. An item keeps its name in `released`. Writes a temporary file into `scratch`.
+pub(crate) fn all(
+    crates: &Crates,
+    released: &Listing,
+    scope: Scope,
+    scratch: &Path,
+) -> Result<Listing, Failure> {
     let (mut listing, mut names) = (Listing::default(), BTreeMap::new());
-    for (id, paths) in crates.public_paths() {
+    let in_scope = crates.public_paths(scope);
+    let mut omitted = Vec::new();
+    for (id, paths) in crates.public_paths(Scope::All) {
         let rank = |path: &&String| {
             (
                 !released.has(path),
@@ -41,10 +48,17 @@ pub(crate) fn all(crates: &Crates, released: &Listing, scratch: &Path) -> Result
         let name = paths.iter().min_by_key(rank).ok_or("an item has no path")?;
         // A module matters only as a part of the paths of its items.
         if crates.item(id)["inner"]["module"].is_null() {
-            paths
-                .iter()
-                .filter(|path| *path != name)
-                .for_each(|path| listing.add(name, format!("at {path}")));
+            let listed: Vec<_> = in_scope
+                .get(&id)
+                .into_iter()
+                .flat_map(|them| them & &paths)
+                .collect();
+            if listed.is_empty() {
+                omitted.push(name.clone());
+            }
+            for path in listed.iter().filter(|path| *path != name) {
+                listing.add(name, format!("at {path}"));
+            }
             names.insert(id, name.clone());
         }
     }
@@ -54,12 +68,15 @@ pub(crate) fn all(crates: &Crates, released: &Listing, scratch: &Path) -> Result
             crates,
             names: &names,
             krate,
+            scope,
             index,
             owners,
             listing: &mut listing,
         };
         extract.list(&scratch.join("extract.json"))?;
     }
+    // Only now, because other signatures need the names of these items.
+    omitted.iter().for_each(|item| listing.remove(item));
     Ok(listing.reachable())
 }
 
@@ -67,6 +84,7 @@ struct Extract<'a> {
     crates: &'a Crates,
     names: &'a BTreeMap<ItemId, String>,
     krate: usize,
+    scope: Scope,
     index: BTreeMap<u64, Value>,
     /// The name under which an item is listed, by the ids of its parent and of itself.
     owners: HashMap<(u64, u64), &'a str>,
@@ -173,8 +191,10 @@ impl<'a> Extract<'a> {
             self.listing.add(owner, fact);
         }
         (item["docs"], item["span"], item["links"]) = (Value::Null, Value::Null, json!({}));
+        if self.scope == Scope::All || !is_hidden(&item) {
+            self.owners.insert((parent, id), owner);
+        }
         self.index.insert(id, item);
-        self.owners.insert((parent, id), owner);
     }
 
     /// Returns the item under which an implementation is listed. `None`: no program can depend on it.

@@ -43,6 +43,17 @@ impl Listing {
         self.0.entry(item.to_owned()).or_default().insert(fact);
     }
 
+    pub(crate) fn remove(&mut self, item: &str) {
+        self.0.remove(item);
+    }
+
+    /// Adds all facts of an earlier release, which include hidden items.
+    pub(crate) fn keep(&mut self, released: Self) {
+        for (item, facts) in released.0 {
+            self.0.entry(item).or_default().extend(facts);
+        }
+    }
+
     /// Adds a line of `public-api`, without the name of the item where that is clear.
     pub(crate) fn add_signature(&mut self, item: &str, line: &str) {
         let implemented = line

@@ -17,7 +17,7 @@ use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::crates::Crates;
+use crate::crates::{Crates, Scope};
 use crate::listing::Listing;
 
 type Failure = Box<dyn std::error::Error>;
@@ -39,17 +39,23 @@ fn run(arguments: &[String]) -> Result<(), Failure> {
     let text = fs::read_to_string(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let released = Listing::parse(&text);
     let documents = Path::new(documents);
-    let current = describe::all(&Crates::read(documents)?, &released, documents)?;
+    let crates = Crates::read(documents)?;
+    let current = describe::all(&crates, &released, Scope::All, documents)?;
     let breaks = current.breaks(&released);
     // An empty file has promised nothing: a release that may break programs starts with one.
     if !breaks.is_empty() && !text.is_empty() {
         let advice = "These changes can break programs: see docs/reference/compatibility.md.";
         return Err(format!("{}\n\n{advice}", breaks.join("\n")).into());
     }
-    if flags.iter().any(|flag| flag == "--release") {
-        return Ok(fs::write(file, current.to_string())?);
+    if flags.is_empty() {
+        return Ok(());
     }
-    let unlisted = current.unlisted(&released);
+    let mut promised = describe::all(&crates, &released, Scope::Promised, documents)?;
+    if flags.iter().any(|flag| flag == "--release") {
+        promised.keep(released);
+        return Ok(fs::write(file, promised.to_string())?);
+    }
+    let unlisted = promised.unlisted(&released);
     if flags == ["--complete"] && !unlisted.is_empty() {
         let advice = "The listing lacks these items or parts of them. Renew it: cargo xtask api --release";
         return Err(format!("{}\n\n{advice}", unlisted.join("\n")).into());

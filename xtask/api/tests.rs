@@ -1,5 +1,8 @@
 //! Tests of the rule that compares two listings.
 
+use serde_json::json;
+
+use crate::crates::is_hidden;
 use crate::listing::Listing;
 
 const RELEASED: &str =
@@ -57,4 +60,23 @@ fn a_new_item_or_method_is_unlisted() {
 #[test]
 fn a_listing_is_written_as_it_was_read() {
     assert!(Listing::parse(RELEASED).to_string().ends_with(RELEASED));
+}
+
+#[test]
+fn a_release_keeps_the_hidden_items_of_earlier_ones() {
+    let mut promised = Listing::parse("a::Role\n  pub fn new()\n");
+    promised.keep(Listing::parse(RELEASED));
+    assert_eq!(promised, Listing::parse(&format!("{RELEASED}  pub fn new()\n")));
+}
+
+#[test]
+fn the_attribute_and_the_name_of_a_module_hide_an_item() {
+    assert!(is_hidden(&json!({ "attrs": [{ "other": "#[doc(hidden)]" }] })));
+    assert!(is_hidden(
+        &json!({ "name": "interface", "inner": { "module": {} } })
+    ));
+    assert!(!is_hidden(
+        &json!({ "name": "interface", "inner": { "function": {} } })
+    ));
+    assert!(!is_hidden(&json!({ "attrs": ["non_exhaustive"] })));
 }
