@@ -25,7 +25,7 @@ pub use concord_node::{
         Largest, OTHERS, Operation, Process, QueueFigures, Queues, Requests, TenantRequests, counting_place,
     },
     not_found::key_not_found,
-    room,
+    prometheus, room,
     service::{AuthorizedView, Service, batch_too_large, random, store_capacity},
     threads::{Search, computing, searching},
 };

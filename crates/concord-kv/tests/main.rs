@@ -4,6 +4,8 @@
 mod certificates;
 mod from_archive;
 mod memory;
+mod metrics;
 mod policy_changes;
 mod recovery;
+mod tenant_errors;
 mod testing;

@@ -25,7 +25,7 @@ pub use configuration::{certificates, config, load};
 pub use lifecycle::directory;
 pub use lifecycle::interface;
 pub use memory::{budget, room, threads};
-pub use observability::{inquiry, metrics, telemetry, trace};
+pub use observability::{inquiry, metrics, prometheus, telemetry, trace};
 pub use requests::{authorizer, compression, not_found, rates, service, watch};
 
 pub use lifecycle::compose::open_with;

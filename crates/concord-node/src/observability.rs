@@ -4,6 +4,7 @@
 
 pub mod inquiry;
 pub mod metrics;
+pub mod prometheus;
 pub(crate) mod slow_log;
 pub mod telemetry;
 pub mod trace;

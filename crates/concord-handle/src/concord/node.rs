@@ -18,6 +18,7 @@ use concord_node::certificates::CertificateStatus;
 use concord_node::config::{Config, Secret};
 use concord_node::inquiry::health::Health;
 use concord_node::interface::Running;
+use concord_node::prometheus::{self, Format};
 use concord_node::service::{AuthorizedView, Service};
 use concord_node::{LocalNode, OpenError, Readiness, WeakNode};
 use concord_query::watch::WatcherStatus;
@@ -268,6 +269,18 @@ impl Concord {
         let node = self.node()?;
         let seen = node.service().view_now(node.caller(), &Read::Status)?;
         Ok(seen.view().statistics())
+    }
+
+    /// Returns the metrics of this node in the text format of Prometheus. Serve it as `text/plain` from a route of your
+    /// application. It works without a quorum.
+    ///
+    /// The names are those of a server's `/metrics`. Only the series about its HTTP listener are missing.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden` if the caller may not read the status; `unsupported` on a remote handle or a guest.
+    pub async fn metrics(&self) -> Result<String, Error> {
+        Box::pin(prometheus::scrape(self.node()?, None, Format::Plain)).await
     }
 
     /// Returns the service through which interfaces send their requests.

@@ -78,6 +78,27 @@ fn only_the_settings_of_the_program_are_not_read() {
 }
 
 #[test]
+fn a_variable_without_effect_gets_only_advice_that_works() {
+    for (chosen_by, name, end) in [
+        (
+            "DATA_DIR",
+            "METRICS_LISTEN",
+            "`Concord::metrics` from a route of the application",
+        ),
+        ("DATA_DIR", "HTTP_LISTEN", "concord-http to `Config::interface`"),
+        ("DATA_DIR", "ETCD_LISTEN", "concord-etcd to `Config::interface`"),
+        ("DATA_DIR", "LOGGING_FORMAT", "subscriber of the application"),
+        ("DATA_DIR", "TOKEN", "`Concord::as_principal`"),
+        ("DATA_DIR", "NO_SUCH_OPTION", "remove it"),
+        ("ENDPOINTS", "METRICS_LISTEN", "remove it"),
+    ] {
+        let variables = [chosen_by, name].map(|name| (format!("CONCORD_{name}"), "a:1"));
+        let error = Setup::from_variables(variables).unwrap_err().to_string();
+        assert!(error.ends_with(end), "{error}");
+    }
+}
+
+#[test]
 fn each_mistake_names_its_variable() {
     let (dir, listen, servers) = ("DATA_DIR=d", "PEERS_LISTEN=127.0.0.1:1", "ENDPOINTS=a:1");
     for (variables, expected) in [

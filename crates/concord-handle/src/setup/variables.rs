@@ -44,6 +44,30 @@ fn needs(name: &str, other: &str) -> SetupError {
     invalid(name, format_args!("needs {PREFIX}{other}"))
 }
 
+/// Returns the end of the error for a variable without effect: what an application does instead, if there is a way.
+fn alternative(name: &str, chosen_by: &str) -> &'static str {
+    if matches!(name, "LOGGING_FORMAT" | "LOGGING_FILTER") {
+        return ", and configure the `tracing` subscriber of the application";
+    }
+    // A remote handle has no node that could listen.
+    if chosen_by != "DATA_DIR" {
+        return "";
+    }
+    if name.starts_with("METRICS_") {
+        return ", and serve the text of `Concord::metrics` from a route of the application";
+    }
+    if name.starts_with("HTTP_") {
+        return ", and pass the listener of the crate concord-http to `Config::interface`";
+    }
+    if name.starts_with("ETCD_") {
+        return ", and pass the listener of the crate concord-etcd to `Config::interface`";
+    }
+    if name == "TOKEN" {
+        return ", and pass the token to `Concord::as_principal`";
+    }
+    ""
+}
+
 impl Variables {
     pub(super) fn new(
         all: impl IntoIterator<Item = (impl Into<OsString>, impl Into<OsString>)>,
@@ -100,7 +124,8 @@ impl Variables {
         let reason = match similar {
             Some(known) => format!("is unknown; did you mean {PREFIX}{known}?"),
             None => format!(
-                "has no effect on a program with {PREFIX}{chosen_by}: remove it, or set the option in code"
+                "has no effect on a program with {PREFIX}{chosen_by}: remove it{}",
+                alternative(name, chosen_by)
             ),
         };
         Err(invalid(name, reason))

@@ -11,6 +11,7 @@ use concord_raft::stats::{Counter, Histogram, HistogramCounts};
 
 use crate::templates::Routes;
 use concord_kv::interface::counting_place;
+use concord_kv::interface::prometheus::HttpMetrics;
 
 /// The number of separate sets of counters. Threads that count at the same time mostly use different ones.
 const SHARDS: usize = 4;
@@ -94,11 +95,6 @@ impl HttpStats {
         }
     }
 
-    /// Returns how many connections can be open.
-    pub(super) fn connections_max(&self) -> u64 {
-        self.connections_max
-    }
-
     /// Records the start of a request. Its result is counted when it is answered, or when its client disconnects.
     pub(crate) fn arrived(self: &Arc<Self>, method: &Method, path: &str) -> Underway {
         let route = self.routes.number_of(path);
@@ -155,30 +151,44 @@ impl HttpStats {
         self.shards.iter().map(|shard| of(shard).get()).sum()
     }
 
-    /// Returns the number of requests in progress.
-    pub(super) fn in_flight(&self) -> u64 {
+    fn each(&self, mut visit: impl FnMut(&str, &str, &[&Answers])) {
+        let series = self
+            .series
+            .iter()
+            .map(|(route, method)| (route.as_str(), *method));
+        for (number, (route, method)) in series.chain([NO_ROUTE]).enumerate() {
+            let answers = self.shards.iter().filter_map(|shard| shard.answers.get(number));
+            visit(route, method, &answers.collect::<Vec<_>>());
+        }
+    }
+}
+
+impl HttpMetrics for HttpStats {
+    fn connections_max(&self) -> u64 {
+        self.connections_max
+    }
+
+    fn in_flight(&self) -> u64 {
         // Read the ended requests first: all of them have been counted as arrived by then.
         let all = self.shards.iter().flat_map(|shard| &shard.answers);
         let ended: u64 = all.flat_map(|answers| &answers.ends).map(Counter::get).sum();
         self.sum(|shard| &shard.arrived).saturating_sub(ended)
     }
 
-    /// Returns the number of open connections.
-    pub(super) fn connections(&self) -> u64 {
+    fn connections(&self) -> u64 {
         let ended = self.sum(|shard| &shard.disconnected);
         self.sum(|shard| &shard.connected).saturating_sub(ended)
     }
 
-    pub(super) fn received_bytes(&self) -> u64 {
+    fn received_bytes(&self) -> u64 {
         self.sum(|shard| &shard.received_bytes)
     }
 
-    pub(super) fn sent_bytes(&self) -> u64 {
+    fn sent_bytes(&self) -> u64 {
         self.sum(|shard| &shard.sent_bytes)
     }
 
-    /// Calls `visit` with route, method, result and number of requests, for each combination that occurred.
-    pub(super) fn each_end(&self, mut visit: impl FnMut(&str, &str, &str, u64)) {
+    fn each_end(&self, visit: &mut dyn FnMut(&str, &str, &str, u64)) {
         self.each(|route, method, answers| {
             for (end, name) in ENDS.iter().enumerate() {
                 let counters = answers.iter().filter_map(|answers| answers.ends.get(end));
@@ -190,8 +200,7 @@ impl HttpStats {
         });
     }
 
-    /// Calls `visit` with route, method and durations, for each combination that occurred.
-    pub(super) fn each_time(&self, mut visit: impl FnMut(&str, &str, HistogramCounts)) {
+    fn each_time(&self, visit: &mut dyn FnMut(&str, &str, HistogramCounts)) {
         self.each(|route, method, answers| {
             let mut sum = HistogramCounts::default();
             for answers in answers {
@@ -201,17 +210,6 @@ impl HttpStats {
                 visit(route, method, sum);
             }
         });
-    }
-
-    fn each(&self, mut visit: impl FnMut(&str, &str, &[&Answers])) {
-        let series = self
-            .series
-            .iter()
-            .map(|(route, method)| (route.as_str(), *method));
-        for (number, (route, method)) in series.chain([NO_ROUTE]).enumerate() {
-            let answers = self.shards.iter().filter_map(|shard| shard.answers.get(number));
-            visit(route, method, &answers.collect::<Vec<_>>());
-        }
     }
 }
 
@@ -277,7 +275,7 @@ mod tests {
 
     fn ends(stats: &HttpStats) -> Vec<String> {
         let mut ends = Vec::new();
-        stats.each_end(|route, method, end, count| ends.push(format!("{method} {route} {end} {count}")));
+        stats.each_end(&mut |route, method, end, count| ends.push(format!("{method} {route} {end} {count}")));
         ends
     }
 
@@ -317,7 +315,9 @@ mod tests {
         assert_eq!((stats.in_flight(), stats.connections()), (0, 0));
         assert_eq!(ends(&stats), ["PUT /kv/{key} 5xx 1", "PUT /kv/{key} gone 1"]);
         let mut times = Vec::new();
-        stats.each_time(|route, method, counts| times.push(format!("{method} {route} {}", counts.count())));
+        stats.each_time(&mut |route, method, counts| {
+            times.push(format!("{method} {route} {}", counts.count()))
+        });
         assert_eq!(times, ["PUT /kv/{key} 2"]);
     }
 }

@@ -1,13 +1,14 @@
 //! The endpoint for Prometheus.
 
+use std::sync::Arc;
+
 use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, VARY};
 use axum::response::{IntoResponse as _, Response};
 
 use crate::extract::app::App;
-use crate::prometheus::{self, Format, Reading};
 use crate::respond::error::ApiError;
-use concord_kv::{Error, ErrorKind};
+use concord_kv::interface::prometheus::{self, Format, HttpMetrics};
 
 /// Returns the metrics of this node as OpenMetrics text, or in the older Prometheus text format if `Accept` prefers
 /// `text/plain`.
@@ -19,10 +20,8 @@ use concord_kv::{Error, ErrorKind};
 pub(crate) async fn metrics(app: App, headers: HeaderMap) -> Result<Response, ApiError> {
     let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
     let format = Format::accepted(accept.unwrap_or_default());
-    let reading = Reading::take(&app.concord, app.stats)?;
-    // This takes some time if there are many tenants.
-    let rendered = tokio::task::spawn_blocking(move || prometheus::render(reading, format)).await;
-    let text = rendered.map_err(|_| Error::new(ErrorKind::ShuttingDown, "the node is shutting down"))??;
+    let http = app.stats.map(|stats| stats as Arc<dyn HttpMetrics>);
+    let text = prometheus::scrape(app.concord.node()?, http, format).await?;
     let described = [(CONTENT_TYPE, format.content_type()), (VARY, ACCEPT.as_str())];
     Ok((described, text).into_response())
 }

@@ -68,6 +68,7 @@ async fn a_token_may_do_what_its_roles_allow_and_nothing_else() {
         a.consume("none").await.map(drop).unwrap_err(),
         a.watchers().map(drop).unwrap_err(),
         a.status().map(drop).unwrap_err(),
+        a.metrics().await.map(drop).unwrap_err(),
         a.statistics().map(drop).unwrap_err(),
         a.snapshot().await.map(drop).unwrap_err(),
         a.transfer_leadership(None).await.map(drop).unwrap_err(),

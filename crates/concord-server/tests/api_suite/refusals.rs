@@ -249,7 +249,7 @@ async fn what_needs_a_node_is_unsupported_or_empty_on_a_remote_handle() {
     let (backups, audit, options) = (db.backups(), db.audit(), RestoreOptions::default());
     let (keep, file) = (KeepBackups::default(), cluster.dir(0).join("missing"));
     check(&refused! {
-        unsupported: async { db.node() }, async { db.status() }, async { db.statistics() },
+        unsupported: async { db.node() }, async { db.status() }, async { db.statistics() }, db.metrics(),
             async { db.certificates() }, async { db.watchers() }, async { audit.status() }, audit.query(),
             audit.query().export(), audit.verify(), backups.create(), backups.stream(), backups.list(),
             backups.verify("b"), backups.remove("b"), backups.open("b"), backups.clean_up(keep, true),

@@ -3,7 +3,7 @@
 use super::samples::{count, counts, each_kind, each_peer, each_role, known, number, one, only, put, times};
 use super::{Family, Kind};
 
-fn takeover(status: &concord_kv::cluster::NodeStatus) -> Option<concord_kv::cluster::TakeoverStatus> {
+fn takeover(status: &concord_raft::NodeStatus) -> Option<concord_raft::TakeoverStatus> {
     status.epoch.as_ref()?.takeover
 }
 

@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
+use concord_audit::AuditStatus;
 use concord_core::Store;
 use concord_core::view::{ReadView, Statistics};
 use concord_net::NetStats;
 use concord_net::gossip::GossipStats;
+use concord_query::watch::WatcherStatus;
 use concord_raft::NodeStatus;
 use concord_raft::node::Node;
 use concord_raft::stats::{LogStats, NodeStats};
 
-use super::http::HttpStats;
-use concord_audit::AuditStatus;
-use concord_kv::cluster::Readiness;
-use concord_kv::interface::{Largest, Process, QueueFigures, Queues, Requests, TenantRequests};
-use concord_kv::watch::WatcherStatus;
-use concord_kv::{Concord, Error};
+use super::http::HttpMetrics;
+use crate::error::Error;
+use crate::lifecycle::local::{LocalNode, Readiness};
+use crate::observability::metrics::{Largest, Process, QueueFigures, Queues, Requests, TenantRequests};
 
 /// The data from which the metric families are read.
-pub(crate) struct Reading {
-    pub(super) concord: Concord,
+pub(super) struct Reading {
+    pub(super) concord: LocalNode,
     pub(super) status: NodeStatus,
     pub(super) is_ready: bool,
     pub(super) view: ReadView,
@@ -28,7 +28,7 @@ pub(crate) struct Reading {
     pub(super) process: Process,
     pub(super) tenants: Arc<Largest>,
     pub(super) queues: Vec<QueueFigures>,
-    pub(super) http: Option<Arc<HttpStats>>,
+    pub(super) http: Option<Arc<dyn HttpMetrics>>,
     pub(super) peers: Vec<(&'static str, NetStats)>,
     pub(super) gossip: Option<GossipStats>,
 }
@@ -45,8 +45,8 @@ impl Reading {
     /// # Errors
     ///
     /// `forbidden` if the caller does not have this permission.
-    pub(crate) fn take(concord: &Concord, http: Option<Arc<HttpStats>>) -> Result<Self, Error> {
-        let (status, seen) = concord.node()?.service().status(concord.caller())?;
+    pub(super) fn take(concord: &LocalNode, http: Option<Arc<dyn HttpMetrics>>) -> Result<Self, Error> {
+        let (status, seen) = concord.service().status(concord.caller())?;
         let view = seen.view().clone();
         Ok(Self {
             is_ready: concord.readiness_of(&status) == Readiness::Ready,

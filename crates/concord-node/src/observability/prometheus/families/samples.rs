@@ -1,5 +1,6 @@
 //! Converts readings to samples: a single series, or one for each member, route, tenant and so on.
 
+use concord_auth::policy::RESERVED_TENANT_IDS;
 use concord_core::NamespaceQuota;
 use concord_core::view::Usage;
 use concord_net::gossip::DropReason;
@@ -7,12 +8,11 @@ use concord_net::{NetStats, RefusalReason};
 use concord_raft::stats::HistogramCounts;
 use concord_raft::{MemberStatus, Role};
 
-use super::super::http::HttpStats;
+use super::super::http::HttpMetrics;
 use super::super::reading::Reading;
 use super::{Figure, Sample};
-use concord_kv::interface::OTHERS;
-use concord_kv::interface::recipes::Kind as Recipe;
-use concord_kv::trace::Counts;
+use crate::observability::metrics::OTHERS;
+use crate::observability::trace::Counts;
 
 pub(super) fn one(out: &mut Vec<Sample>, labels: &[&str], value: u64) {
     put(out, labels, number(value));
@@ -111,28 +111,31 @@ pub(super) fn each_error(from: &Reading, out: &mut Vec<Sample>) {
 }
 
 /// Adds a sample if the node has an HTTP listener.
-pub(super) fn of_http(from: &Reading, out: &mut Vec<Sample>, of: impl Fn(&HttpStats) -> u64) {
+pub(super) fn of_http(
+    from: &Reading,
+    out: &mut Vec<Sample>,
+    of: impl Fn(&(dyn HttpMetrics + 'static)) -> u64,
+) {
     if let Some(stats) = &from.http {
-        only(out, of(stats));
+        only(out, of(stats.as_ref()));
     }
 }
 
 pub(super) fn each_end(from: &Reading, out: &mut Vec<Sample>) {
     if let Some(stats) = &from.http {
-        stats.each_end(|route, method, end, count| one(out, &[route, method, end], count));
+        stats.each_end(&mut |route, method, end, count| one(out, &[route, method, end], count));
     }
 }
 
 pub(super) fn each_route(from: &Reading, out: &mut Vec<Sample>) {
     if let Some(stats) = &from.http {
-        stats.each_time(|route, method, counts| times(out, &[route, method], counts));
+        stats.each_time(&mut |route, method, counts| times(out, &[route, method], counts));
     }
 }
 
 /// Adds the number of keys in the namespace of each kind of recipe.
 pub(super) fn each_recipe(from: &Reading, out: &mut Vec<Sample>) {
-    for kind in Recipe::ALL {
-        let namespace = kind.root().trim_end_matches(':');
+    for namespace in RESERVED_TENANT_IDS {
         one(out, &[namespace], from.view.usage(namespace.as_bytes()).keys);
     }
 }

@@ -1,10 +1,9 @@
 //! The metric families of queues of jobs.
 
-use concord_kv::interface::QueueFigures;
-
 use super::super::reading::Reading;
 use super::samples::{number, one, put};
 use super::{Family, Kind, Sample};
+use crate::observability::metrics::QueueFigures;
 
 pub(super) static FAMILIES: &[Family] = &[
     Family {

@@ -10,11 +10,12 @@ use prometheus_client::registry::Registry;
 
 use super::families::{Family, Figure, Kind, Sample, families};
 use super::reading::Reading;
-use concord_kv::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind};
 
 /// The two text formats of Prometheus. They differ in the names of counters and in the end marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
+#[non_exhaustive]
+pub enum Format {
     /// OpenMetrics 1.0.
     OpenMetrics,
     /// The older Prometheus text format, for clients that request `text/plain`.
@@ -24,7 +25,7 @@ pub(crate) enum Format {
 impl Format {
     /// Returns the format that an `Accept` header prefers. This is OpenMetrics unless the header prefers
     /// `text/plain`.
-    pub(crate) fn accepted(accept: &str) -> Self {
+    pub fn accepted(accept: &str) -> Self {
         let quality_of = |kind: &str| {
             let ranges = accept.split(',').map(|range| range.split(';').map(str::trim));
             let matching = ranges.filter_map(|mut parts| {
@@ -42,7 +43,7 @@ impl Format {
     }
 
     /// Returns the content type of the format.
-    pub(crate) const fn content_type(self) -> &'static str {
+    pub const fn content_type(self) -> &'static str {
         match self {
             Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
             Self::Plain => "text/plain; version=0.0.4; charset=utf-8",
@@ -55,7 +56,7 @@ impl Format {
 /// # Errors
 ///
 /// Never in practice, because every sample can be written.
-pub(crate) fn render(mut reading: Reading, format: Format) -> Result<String, Error> {
+pub(super) fn render(mut reading: Reading, format: Format) -> Result<String, Error> {
     reading.look_through();
     let samples = families()
         .iter()

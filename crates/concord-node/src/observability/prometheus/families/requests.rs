@@ -1,14 +1,13 @@
 //! The metric families of requests and their connections.
 
-use concord_kv::interface::room;
-
-use super::super::http::HttpStats;
+use super::super::http::HttpMetrics;
 use super::super::reading::Reading;
 use super::samples::{
     count, each_end, each_error, each_level, each_route, each_wait, each_write, known, number, of_http, one,
     only,
 };
 use super::{Family, Kind, Sample};
+use crate::memory::room;
 
 pub(super) static FAMILIES: &[Family] = &[
     Family {
@@ -73,35 +72,35 @@ pub(super) static FAMILIES: &[Family] = &[
         kind: Kind::Gauge,
         labels: &[],
         about: "HTTP requests whose response has not begun",
-        read: |from, out| of_http(from, out, HttpStats::in_flight),
+        read: |from, out| of_http(from, out, HttpMetrics::in_flight),
     },
     Family {
         name: "http_connections",
         kind: Kind::Gauge,
         labels: &[],
         about: "Open HTTP connections",
-        read: |from, out| of_http(from, out, HttpStats::connections),
+        read: |from, out| of_http(from, out, HttpMetrics::connections),
     },
     Family {
         name: "http_connections_max",
         kind: Kind::Gauge,
         labels: &[],
         about: "Most HTTP connections that this node serves at a time; further ones wait",
-        read: |from, out| of_http(from, out, HttpStats::connections_max),
+        read: |from, out| of_http(from, out, HttpMetrics::connections_max),
     },
     Family {
         name: "http_received_bytes",
         kind: Kind::Counter,
         labels: &[],
         about: "Bytes received over HTTP connections: heads and bodies, without TLS",
-        read: |from, out| of_http(from, out, HttpStats::received_bytes),
+        read: |from, out| of_http(from, out, HttpMetrics::received_bytes),
     },
     Family {
         name: "http_sent_bytes",
         kind: Kind::Counter,
         labels: &[],
         about: "Bytes sent over HTTP connections: heads and bodies, without TLS",
-        read: |from, out| of_http(from, out, HttpStats::sent_bytes),
+        read: |from, out| of_http(from, out, HttpMetrics::sent_bytes),
     },
     Family {
         name: "etcd_connections",
