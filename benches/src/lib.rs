@@ -1,4 +1,4 @@
-//! Benchmarks and the load generator.
+//! The load generator, and the comparisons with other servers. The benchmarks of `cargo bench` are in `concord-criterion`.
 
 #[cfg(feature = "generator")]
 pub mod capacity;
@@ -6,7 +6,6 @@ pub mod capacity;
 pub mod compare;
 #[cfg(feature = "generator")]
 pub mod far;
-pub mod fixture;
 #[cfg(feature = "generator")]
 pub mod instructions;
 #[cfg(feature = "generator")]
@@ -15,6 +14,7 @@ pub mod load;
 pub mod local;
 #[cfg(feature = "generator")]
 pub mod past;
-pub mod random;
 #[cfg(feature = "generator")]
 pub mod writers;
+
+pub use concord_criterion::{fixture, random};

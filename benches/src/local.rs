@@ -68,11 +68,7 @@ pub async fn measure(options: &LocalOptions) -> Result<String, String> {
 }
 
 /// Opens a temporary node with the first `count` keys of [`key_of`].
-///
-/// # Errors
-///
-/// Those of the start and of a put.
-pub async fn loaded(count: usize) -> Result<Concord, String> {
+async fn loaded(count: usize) -> Result<Concord, String> {
     let opened = Concord::open(Config::temporary()).await;
     let db = opened.map_err(|error| error.to_string())?;
     for first in (0..count).step_by(ITEMS) {

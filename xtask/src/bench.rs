@@ -45,7 +45,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
             instructions::run(is_update)
         }
         None => {
-            let benches = ["bench", "--locked", "--quiet", "--package", "concord-benches"];
+            let benches = ["bench", "--locked", "--quiet"];
             let benches = &mut shell::cargo(&benches);
             shell::run(
                 benches

@@ -3,7 +3,7 @@
 use super::graph::{Dependency, Graph, Package};
 
 /// The workspace crates, and on which of them each may depend. All other dependencies are rejected.
-const OURS: [(&str, &[&str]); 27] = [
+const OURS: [(&str, &[&str]); 28] = [
     ("concord-dns", &[]),
     ("concord-input", &[]),
     ("concord-tls", &["concord-core", "concord-input"]),
@@ -134,6 +134,7 @@ const OURS: [(&str, &[&str]); 27] = [
     (
         "concord-benches",
         &[
+            "concord-criterion",
             "concord-launch",
             "concord-core",
             "concord-auth",
@@ -149,6 +150,11 @@ const OURS: [(&str, &[&str]); 27] = [
             "concord-etcd",
             "concord-server",
         ],
+    ),
+    // Not the server, which would double the build of `cargo bench`.
+    (
+        "concord-criterion",
+        &["concord-core", "concord-raft", "concord-kv"],
     ),
     ("concord-checks", &["concord-core"]),
     ("concord-launch", &[]),
@@ -324,7 +330,7 @@ const RESTRICTED: [(&str, &[&str]); 30] = [
     ("tracing-subscriber", &["concord-server", "concord-benches"]),
     ("mimalloc", &["concord-server", "concord-benches"]),
     ("object_store", &["concord-node"]),
-    ("prometheus-client", &["concord-http", "concord-etcd"]),
+    ("prometheus-client", &["concord-node", "concord-etcd"]),
     ("prost", &["concord-etcd", "concord-benches"]),
     ("tonic", &["concord-etcd", "concord-benches"]),
     ("signal-hook", &["xtask"]),

@@ -135,7 +135,7 @@ impl Source {
         let path = &self.path;
         path.contains("/tests/")
             || path.ends_with("/tests.rs")
-            || path.starts_with("benches/benches/")
+            || path.starts_with("benches/criterion/benches/")
             // Only tests use this crate.
             || path.starts_with("crates/concord-checks/")
     }

@@ -5,8 +5,8 @@
 
 use std::fs;
 
-use concord_benches::random::key_of;
 use concord_core::tree::Tree;
+use concord_criterion::random::key_of;
 
 const KEYS: usize = 1_000_000;
 

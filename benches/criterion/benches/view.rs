@@ -1,12 +1,10 @@
 //! Reads of one view and of an embedded node, uniformly random, on one thread.
 
 use std::hint::black_box;
-use std::time::Instant;
 
-use concord_benches::fixture::loaded;
-use concord_benches::local;
-use concord_benches::random::{Random, key_of};
 use concord_core::{Direction, KeyRange, Machine, ReadView, Revision, ScanRequest};
+use concord_criterion::fixture::loaded;
+use concord_criterion::random::{Random, key_of};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 
 const SIZES: [usize; 3] = [1_000, 100_000, 1_000_000];
@@ -34,33 +32,6 @@ fn get(c: &mut Criterion) {
                 black_box(view.get_pinned(&key).map(|record| record.stored().bytes().len()))
             });
         });
-    }
-    group.finish();
-}
-
-/// An `eventual` get through the handle. With few keys, the way to the view takes most of the time.
-fn embedded_get(c: &mut Criterion) {
-    let runtime = tokio::runtime::Runtime::new().expect("the system has threads");
-    let mut group = c.benchmark_group("view/embedded_get");
-    group.throughput(Throughput::Elements(1));
-    for count in [10, 100_000] {
-        let db = runtime.block_on(local::loaded(count)).expect("the node starts");
-        let mut random = Random::new(2);
-        let keys: Vec<_> = (0..100_000).map(|_| key_of(random.below(count))).collect();
-        let mut keys = keys.iter().cycle();
-        group.bench_function(BenchmarkId::from_parameter(count), |b| {
-            b.iter_custom(|gets| {
-                runtime.block_on(async {
-                    let began = Instant::now();
-                    for (_, key) in (0..gets).zip(&mut keys) {
-                        let found = db.get(key).eventual().await.expect("the node runs");
-                        assert!(found.as_ref().is_some_and(|entry| entry.bytes().starts_with(key)));
-                    }
-                    began.elapsed()
-                })
-            });
-        });
-        runtime.block_on(db.shutdown()).expect("the node stops");
     }
     group.finish();
 }
@@ -124,5 +95,5 @@ fn changes(c: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, get, embedded_get, scan, changes);
+criterion_group!(benches, get, scan, changes);
 criterion_main!(benches);

@@ -3,8 +3,8 @@
 //!
 //! The disk is that of `CONCORD_BENCH_DIR`, by default of the target directory.
 
-use concord_handle::txn::key;
-use concord_handle::{Concord, Config, Error, Table};
+use concord_kv::txn::key;
+use concord_kv::{Concord, Config, Error, Table};
 use criterion::{Criterion, criterion_group, criterion_main};
 use futures::future::join_all;
 

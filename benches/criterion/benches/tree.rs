@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::hint::black_box;
 use std::ops::Bound;
 
-use concord_benches::random::{Random, key_of};
 use concord_core::tree::Tree;
+use concord_criterion::random::{Random, key_of};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 
 const CELL: [u8; 140] = [7; 140];

@@ -4,8 +4,8 @@
 
 use std::hint::black_box;
 
-use concord_benches::fixture::{BATCH, loaded};
 use concord_core::{Machine, Store};
+use concord_criterion::fixture::{BATCH, loaded};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 
 const SIZES: [usize; 2] = [1_000, 100_000];

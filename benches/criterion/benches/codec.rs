@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use concord_benches::fixture::{BATCH, loaded, put};
 use concord_core::{Batch, Command, Document, document};
+use concord_criterion::fixture::{BATCH, loaded, put};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 
 fn request(c: &mut Criterion) {

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use concord_benches::fixture::VALUE_BYTES;
-use concord_benches::random::key_of;
-use concord_handle::interface::directory::Opener;
-use concord_server::{Concord, Config};
+use concord_criterion::fixture::VALUE_BYTES;
+use concord_criterion::random::key_of;
+use concord_kv::interface::directory::Opener;
+use concord_kv::{Concord, Config};
 use criterion::{Criterion, criterion_group, criterion_main};
 
 const KEYS: usize = 100_000;
