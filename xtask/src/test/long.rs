@@ -19,6 +19,7 @@ pub(super) const TESTS: &[&str] = &[
     "cli::reference::",
     "cli::restores::",
     "cli::saved_files::",
+    "cli::starts::the_service_for_tenants_runs_as_one_process_and_as_three",
     "cli::starts::the_start_with_rust_books_its_order_once_after_the_kill",
     "cli::tenants::",
     "cli::tls::",
@@ -87,6 +88,8 @@ pub(super) const TESTS: &[&str] = &[
     "another_region_a_busy_server_and_a_missing_one_give_different_errors",
     "a_large_backup_goes_and_comes_in_parts",
     "a_server_that_restarts_does_not_end_a_long_upload",
+    // The embedded store.
+    "a_backup_during_the_stop_and_a_write_after_it_log_no_error",
     // Raft.
     "cluster::disk_size::",
     "after_a_minute_without_a_quorum_every_instance_names_the_recovery",

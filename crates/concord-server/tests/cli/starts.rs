@@ -1,8 +1,10 @@
-//! Runs the starts of the manual for Rust and for the server: one shell gets each command of their console blocks, and
-//! must print what the page shows. The Python tests run the third start.
+//! Runs the quick starts for Rust and for the server, and the page of the service. One shell gets each command of their
+//! console blocks, and must print what the page shows. The Python tests run the third quick start.
 
 #[path = "../../examples/orders.rs"]
 mod orders;
+#[path = "../../examples/settings.rs"]
+mod settings;
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -18,6 +20,7 @@ use crate::process::{PATIENCE, concord, free_address};
 
 const RUST: &str = include_str!("../../../../docs/guide/start-rust.md");
 const SERVER: &str = include_str!("../../../../docs/guide/tutorial.md");
+const SERVICE: &str = include_str!("../../../../docs/guide/service.md");
 /// Set in a copy of this test program that is to run the example.
 const IS_EXAMPLE: &str = "RUNS_THE_EXAMPLE";
 /// The start of the line that follows the output of a command.
@@ -114,22 +117,49 @@ impl Drop for Shell {
     }
 }
 
+/// Writes a script that becomes the example of a test, as `cargo run` does. With the argument `build`, it does nothing.
+fn write_launcher(path: &Path, test: &str) {
+    let script = format!(
+        "#!/bin/sh\n[ \"$1\" = build ] || {IS_EXAMPLE}=1 exec '{}' --exact cli::starts::{test} --nocapture --quiet\n",
+        std::env::current_exe().unwrap().display()
+    );
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, script).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o700)).unwrap();
+}
+
+#[test]
+fn the_service_for_tenants_runs_as_one_process_and_as_three() {
+    if std::env::var_os(IS_EXAMPLE).is_some() {
+        return settings::main().unwrap();
+    }
+    let work = tempfile::tempdir().unwrap();
+    for path in ["cargo", "target/debug/settings"] {
+        write_launcher(
+            &work.path().join(path),
+            "the_service_for_tenants_runs_as_one_process_and_as_three",
+        );
+    }
+    // In two steps, because a free port can contain the digits of a shown one.
+    let shown = ["8080", "8081", "8082", "8083", "4101", "4102", "4103"];
+    let mut page = SERVICE.to_owned();
+    for port in shown {
+        page = page.replace(port, &format!("<{port}>"));
+    }
+    for port in shown {
+        page = page.replace(&format!("<{port}>"), &free_address().port().to_string());
+    }
+    Shell::start(work.path()).follow(&page);
+}
+
 #[test]
 fn the_start_with_rust_books_its_order_once_after_the_kill() {
     if std::env::var_os(IS_EXAMPLE).is_some() {
         return orders::main().unwrap();
     }
     let work = tempfile::tempdir().unwrap();
-    let program = std::env::current_exe().unwrap();
-    let test = "cli::starts::the_start_with_rust_books_its_order_once_after_the_kill";
-    // Like the real `cargo run`, it becomes the program.
-    let script = format!(
-        "#!/bin/sh\n[ $1 = build ] || {IS_EXAMPLE}=1 exec '{}' --exact {test} --nocapture --quiet\n",
-        program.display()
-    );
-    let cargo = work.path().join("cargo");
-    fs::write(&cargo, script).unwrap();
-    fs::set_permissions(&cargo, fs::Permissions::from_mode(0o700)).unwrap();
+    let test = "the_start_with_rust_books_its_order_once_after_the_kill";
+    write_launcher(&work.path().join("cargo"), test);
     Shell::start(work.path()).follow(RUST);
 }
 
