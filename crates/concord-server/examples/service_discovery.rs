@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // If the process of an instance ends without deregistering, its entry expires after this time.
     let registry = db.registry().ttl(Duration::from_secs(1));
     let first = registry.register("web", "host-1", "10.0.0.1:80").await?;
-    let mut web = registry.observe("web")?;
+    let mut web = registry.watch("web")?;
     println!("one instance: {:?}", next_addresses(&mut web).await?);
 
     let second = registry.register("web", "host-2", "10.0.0.2:80").await?;

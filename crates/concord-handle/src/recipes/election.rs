@@ -7,6 +7,7 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_core::mutant;
+use futures::Stream;
 
 use super::Observation;
 use super::claim::Application;
@@ -201,7 +202,7 @@ impl Election {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let directory = tempfile::tempdir()?;
     /// # let db = concord_kv::Concord::open(concord_kv::Config::at(directory.path())).await?;
-    /// let mut leaders = db.election("scheduler").observe()?;
+    /// let mut leaders = db.election("scheduler").watch()?;
     /// while let Some(leader) = leaders.next().await {
     ///     match leader? {
     ///         Some(leader) => println!("{:?} leads since {}", leader.text(), leader.token),
@@ -218,9 +219,20 @@ impl Election {
     ///
     /// `invalid_request` for an invalid name. Later, the stream can return the errors of [`Concord::get`] and
     /// [`Concord::watch`].
-    pub fn observe(&self) -> Result<Observation<Option<Holder>>, Error> {
+    pub fn watch(&self) -> Result<Observation<Option<Holder>>, Error> {
         let place = self.application.place.clone()?;
         Ok(line::observe(self.application.concord.clone(), place, first))
+    }
+
+    /// Does the same as [`Election::watch`], but the stream must be pinned.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Election::watch`].
+    pub fn observe(
+        &self,
+    ) -> Result<impl Stream<Item = Result<Option<Holder>, Error>> + Send + 'static, Error> {
+        self.watch()
     }
 }
 

@@ -10,8 +10,8 @@ use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
 use concord_core::value::Value;
 use concord_core::view::ChangeKind;
-use futures::pin_mut;
 use futures::stream::TryStreamExt as _;
+use futures::{Stream, pin_mut};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -139,10 +139,22 @@ impl Registry {
     ///
     /// `invalid_request` for an invalid name. Later, the stream can return the errors of [`Concord::get`] and
     /// [`Concord::watch`].
-    pub fn observe(&self, service: impl Into<String>) -> Result<Observation<Vec<Instance>>, Error> {
+    pub fn watch(&self, service: impl Into<String>) -> Result<Observation<Vec<Instance>>, Error> {
         let place = Place::new(Kind::Service, service)?;
         let all = |holders: &BTreeMap<Key, Holder>| holders.values().filter_map(Instance::new).collect();
         Ok(line::observe(self.concord.clone(), place, all))
+    }
+
+    /// Does the same as [`Registry::watch`], but the stream must be pinned.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Registry::watch`].
+    pub fn observe(
+        &self,
+        service: impl Into<String>,
+    ) -> Result<impl Stream<Item = Result<Vec<Instance>, Error>> + Send + 'static, Error> {
+        self.watch(service)
     }
 
     /// Returns the services that have instances, in order, with the number of instances.
