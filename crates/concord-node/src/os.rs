@@ -24,6 +24,20 @@ pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
     directory.read_dir().map(drop)
 }
 
+/// Empties an existing file. It follows no link, and does not wait for the reader of a pipe.
+#[cfg(unix)]
+pub(crate) fn truncate(path: &Path) -> io::Result<()> {
+    use rustix::fs::{Mode, OFlags};
+    let flags = OFlags::WRONLY | OFlags::TRUNC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty()).map(drop)?)
+}
+
+/// Only a shared directory needs this, and this system has none.
+#[cfg(not(unix))]
+pub(crate) fn truncate(_: &Path) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Identifies the file system of a path, which need not exist.
 #[cfg(unix)]
 pub(crate) fn device_of(path: &Path) -> Option<u64> {

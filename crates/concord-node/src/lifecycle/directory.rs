@@ -25,6 +25,7 @@ mod ownership;
 mod presence;
 mod reader;
 pub mod server;
+mod stamps;
 mod survey;
 mod unused;
 
@@ -38,6 +39,7 @@ pub use self::manifest::{ProgramState, forget_cluster, program_state};
 pub use self::ownership::open;
 pub use self::presence::check_other_views;
 pub use self::reader::{Fingerprint, Time};
+pub use self::stamps::STAMPS;
 pub use self::survey::Survey;
 pub use crate::configuration::config::declaration::SettingsFile;
 pub use crate::configuration::settings::opener::Opener;

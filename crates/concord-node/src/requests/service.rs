@@ -4,6 +4,7 @@
 //! parsing, which each interface does itself.
 
 mod admit;
+mod caching;
 mod clock;
 mod indexes;
 mod leases;

@@ -13,6 +13,7 @@ use concord_core::batch::Batch;
 use concord_core::ids::{LogIndex, Term, Timestamp};
 use concord_core::machine::Machine;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -108,7 +109,11 @@ pub struct Views<V> {
     current: Arc<ArcSwap<Published<V>>>,
     applied: watch::Receiver<LogIndex>,
     since: Arc<Since>,
+    wrapper: Arc<Mutex<Option<Wrapper<V>>>>,
 }
+
+/// See [`Views::wrap_publications`].
+type Wrapper<V> = Box<dyn Fn(&V, &V, &dyn Fn()) + Send>;
 
 /// When the replicated clock last advanced in a published view.
 #[derive(Debug)]
@@ -146,6 +151,7 @@ impl<V> Clone for Views<V> {
         Self {
             current: Arc::clone(&self.current),
             applied: self.applied.clone(),
+            wrapper: Arc::clone(&self.wrapper),
             since: Arc::clone(&self.since),
         }
     }
@@ -169,6 +175,13 @@ impl<V> Views<V> {
     /// be short.
     pub fn peek<T>(&self, look: impl FnOnce(&Published<V>) -> T) -> T {
         look(&self.current.load())
+    }
+
+    /// Lets `wrapper` perform each later publication. It gets the previous view, the next one, and the function that
+    /// makes the next one visible. It must call that function, and be short, because apply waits for it.
+    #[doc(hidden)]
+    pub fn wrap_publications(&self, wrapper: impl Fn(&V, &V, &dyn Fn()) + Send + 'static) {
+        *self.wrapper.lock() = Some(Box::new(wrapper));
     }
 
     /// Replaces the latest view of a stopped node by one without its data, if the machine has such views.
@@ -198,6 +211,7 @@ pub(crate) struct Publisher<V> {
     current: Arc<ArcSwap<Published<V>>>,
     applied: watch::Sender<LogIndex>,
     since: Arc<Since>,
+    wrapper: Arc<Mutex<Option<Wrapper<V>>>>,
 }
 
 impl<V> Publisher<V> {
@@ -207,6 +221,7 @@ impl<V> Publisher<V> {
             current: Arc::new(ArcSwap::from_pointee(Published { view, applied })),
             applied: watch::Sender::new(applied),
             since: Arc::new(Since::new()),
+            wrapper: Arc::default(),
         }
     }
 
@@ -219,7 +234,15 @@ impl<V> Publisher<V> {
         assert!(applied >= *self.applied.borrow(), "I16: views never go back");
         // Before the store: the clock of a new view must never get the age of the previous one.
         self.since.renew(clock);
-        self.current.store(Arc::new(Published { view, applied }));
+        let next = Arc::new(Published { view, applied });
+        // The lock lasts until the view is stored, so that a new wrapper misses no publication.
+        match &*self.wrapper.lock() {
+            Some(wrapper) => {
+                let store = || self.current.store(Arc::clone(&next));
+                wrapper(&self.current.load_full().view, &next.view, &store);
+            }
+            None => self.current.store(next),
+        }
         // After the store: a woken reader must find the view that woke it, or a newer one.
         self.applied.send_replace(applied);
     }
@@ -229,6 +252,7 @@ impl<V> Publisher<V> {
         Views {
             current: Arc::clone(&self.current),
             applied: self.applied.subscribe(),
+            wrapper: Arc::clone(&self.wrapper),
             since: Arc::clone(&self.since),
         }
     }

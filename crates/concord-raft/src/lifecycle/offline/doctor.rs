@@ -270,9 +270,10 @@ const OURS: [&str; 33] = [
     "http.sock",
 ];
 
-/// Returns whether a file belongs to the server or the declarations of a shared directory.
+/// Returns whether a file belongs to the server, the declarations or the stamps of a shared directory.
 fn is_of_sharing(name: &str) -> bool {
-    name.starts_with("declared") || ["http.json", "http.locks", "http.service", "http.stop"].contains(&name)
+    name.starts_with("declared")
+        || ["http.json", "http.locks", "http.service", "http.stop", "stamps"].contains(&name)
 }
 
 fn look_at_small_files(root: &Path, disk: &Arc<dyn Disk>, found: &mut Examination) {

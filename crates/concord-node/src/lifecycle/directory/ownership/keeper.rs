@@ -85,6 +85,7 @@ impl Keeper {
         }
         let presence = Presence::create(&self.data_dir, self.is_command)?;
         self.fence.presence.get_or_init(|| presence);
+        crate::lifecycle::directory::stamps::invalidate(&self.data_dir);
         self.fence.look();
         let (keeper, thread) = (Arc::downgrade(self), std::thread::Builder::new());
         let thread = thread.name("concord-dir".to_owned()).stack_size(STACK_BYTES);
