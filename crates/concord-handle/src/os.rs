@@ -1,4 +1,4 @@
-//! What differs between operating systems: the socket of a shared data directory.
+//! What differs between operating systems: the socket and the files of a shared data directory.
 
 #[cfg(unix)]
 mod unix;
@@ -51,6 +51,22 @@ mod other {
 
     pub(crate) fn create_for_writers(_: &Path, _: &str) -> Result<std::fs::File> {
         Err(Unsupported.into())
+    }
+
+    pub(crate) fn open_without_waiting(_: &Path) -> Result<std::fs::File> {
+        Err(Unsupported.into())
+    }
+
+    pub(crate) const fn read_at<const SIZE: usize>(_: &std::fs::File, _: u64) -> Option<[u8; SIZE]> {
+        None
+    }
+
+    pub(crate) fn write_at(_: &std::fs::File, _: &[u8], _: u64) -> Result<()> {
+        Err(Unsupported.into())
+    }
+
+    pub(crate) const fn device_and_inode(_: &std::fs::Metadata) -> (u64, u64) {
+        (0, 0)
     }
 
     pub(crate) fn check_writable(_: &Path) -> Result<()> {

@@ -185,7 +185,7 @@ const OURS: [(&str, &[&str]); 27] = [
 /// Further workspace crates that only the tests of a crate may use.
 const FOR_TESTS: [(&str, &[&str]); 9] = [
     ("concord-node", &["concord-kv"]),
-    ("concord-handle", &["concord-kv"]),
+    ("concord-handle", &["concord-checks", "concord-kv"]),
     (
         "concord-kv",
         &["concord-auth", "concord-core", "concord-net", "concord-raft"],

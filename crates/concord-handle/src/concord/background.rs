@@ -47,6 +47,9 @@ pub(super) struct Background {
     /// When a node that serves calls has last found that it is not cut off.
     #[cfg(feature = "embedded")]
     pub(super) connected_at: Mutex<Option<Instant>>,
+    /// The stamps that the owner of a shared directory has granted.
+    #[cfg(feature = "embedded")]
+    pub(super) stamps: super::shared::Issuer,
 }
 
 impl fmt::Debug for Background {

@@ -54,6 +54,9 @@ const SNAPSHOT: u64 = 66;
 /// The number of a report: its plan, then the report. It is sent like a row, but with the timeout of its plan.
 #[cfg(feature = "embedded")]
 pub(super) const REPORT: u64 = 120;
+/// The number of a `get` that asks for a stamp: its plan, then its key. It is no row, because no port answers it.
+#[cfg(feature = "embedded")]
+pub(super) const STAMPED_GET: u64 = 121;
 
 /// What a call does, which decides whether a remote handle may send it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -156,6 +156,8 @@ pub struct Get<'a, K> {
     key: K,
     revision: Option<Revision>,
     plan: ReadPlan,
+    /// Whether a guest may use its cache.
+    is_cached: bool,
 }
 
 impl<'a, K> Get<'a, K> {
@@ -166,7 +168,14 @@ impl<'a, K> Get<'a, K> {
             key,
             revision: None,
             plan: concord.read_plan(),
+            is_cached: true,
         }
+    }
+
+    /// Bypasses the cache of a guest: for a key that is about to be written, whose stamp would only slow that write.
+    pub(crate) fn uncached(mut self) -> Self {
+        self.is_cached = false;
+        self
     }
 }
 
@@ -191,13 +200,17 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Get<'a, K> {
             key,
             revision,
             plan,
+            is_cached,
         } = self;
         if revision.is_some() {
             return call::checked(key_of(key), |key| call::get(concord, plan, key, revision));
         }
         by_backend! { concord.answering(),
             local => local.get(plan, key, revision),
-            _ => call::checked(key_of(key), |key| call::get(concord, plan, key, revision)),
+            remote => call::checked(key_of(key), |key| match is_cached {
+                true => remote.get_cached(concord, plan, key),
+                false => call::get(concord, plan, key, None),
+            }),
         }
     }
 }
@@ -265,6 +278,7 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Exists<'a, K> {
             key,
             revision,
             plan,
+            ..
         } = self.0;
         if revision.is_some() {
             return call::checked(key_of(key), |key| call::exists(concord, plan, key, revision));
@@ -295,6 +309,7 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for GetTtl<'a, K> {
             key,
             revision,
             plan,
+            ..
         } = self.0;
         by_backend! { concord.answering(),
             local => local.ttl(plan, key, revision),

@@ -138,6 +138,17 @@ impl Remote {
         None
     }
 
+    /// Reads a key at the servers. Only a guest has a cache, and this build has no guests.
+    #[cfg(not(feature = "embedded"))]
+    pub(super) fn get_cached<'a>(
+        &'a self,
+        db: &'a Concord,
+        plan: ReadPlan,
+        key: concord_core::key::Key,
+    ) -> super::Operation<'a, Result<crate::answer::Answer<Option<crate::answer::Entry>>, Error>> {
+        call::get(db, plan, key, None)
+    }
+
     pub(super) fn with_token(&self, token: &str) -> Concord {
         Concord(Backend::Remote(Self {
             calls: self.calls.with_token(token),

@@ -1,11 +1,13 @@
-//! Unix sockets in a directory. Every descriptor is closed when a child process starts its program.
+//! Unix sockets and shared files in a directory. Every descriptor is closed when a child process starts its program.
 
 mod acl;
 
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+};
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -66,6 +68,7 @@ fn check_fixed_mode(socket_mode: u32, directory_mode: u32, refusal: &io::Error) 
 pub(crate) fn create_for_writers(directory: &Path, name: &str) -> io::Result<File> {
     let path = directory.join(name);
     let file = File::options()
+        .read(true)
         .write(true)
         .create_new(true)
         .mode(0o600)
@@ -78,6 +81,28 @@ pub(crate) fn create_for_writers(directory: &Path, name: &str) -> io::Result<Fil
     ));
     drop(follow_permissions(directory, name));
     Ok(file)
+}
+
+/// Opens a file to read it. It follows no link, and does not wait for the writer of a pipe.
+pub(crate) fn open_without_waiting(path: &Path) -> io::Result<File> {
+    use rustix::fs::{Mode, OFlags};
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+/// Returns `None` if the file is too short, or cannot be read.
+pub(crate) fn read_at<const SIZE: usize>(file: &File, offset: u64) -> Option<[u8; SIZE]> {
+    let mut bytes = [0; SIZE];
+    file.read_exact_at(&mut bytes, offset).ok()?;
+    Some(bytes)
+}
+
+pub(crate) fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    file.write_all_at(bytes, offset)
+}
+
+pub(crate) fn device_and_inode(file: &fs::Metadata) -> (u64, u64) {
+    (file.dev(), file.ino())
 }
 
 pub(crate) async fn connect(directory: &Path, name: &str) -> io::Result<Stream> {

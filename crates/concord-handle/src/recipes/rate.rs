@@ -375,7 +375,7 @@ impl RateLimiter {
     }
 
     async fn look(&self, name: &str, since: Option<Revision>) -> Result<Bucket, Error> {
-        let get = self.concord.get(name);
+        let get = self.concord.get(name).uncached();
         let found = match since {
             Some(revision) => get.eventual().min_revision(revision).await?,
             // The clock of a server that is cut off stands still. It would deny permits that the others can grant.

@@ -19,6 +19,7 @@ mod follow;
 mod intent;
 mod owner;
 mod second;
+mod stamps;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -41,6 +42,8 @@ pub use self::command::{Opened, check_server, forget_cluster, note_restore, stan
 use self::directory::Directory;
 use self::discovery::{Discovery, Found};
 pub use self::intent::Intent;
+use self::stamps::Cache;
+pub(in crate::concord) use self::stamps::Issuer;
 pub use self::upload::GuestUpload;
 pub(in crate::concord) use self::upload::path_of_upload;
 use crate::concord::{Backend, Concord};
@@ -54,13 +57,25 @@ struct Guest {
     progress: Arc<Progress>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Progress {
     /// The node of a program that has taken the directory over.
     node: SetOnce<LocalNode>,
     /// The node of a command, while it owns the directory.
     interim_node: Mutex<Option<LocalNode>>,
     ended: SetOnce<(StopReason, Result<(), Error>)>,
+    cache: Cache,
+}
+
+impl Progress {
+    fn new(directory: &Directory) -> Self {
+        Self {
+            node: SetOnce::new(),
+            interim_node: Mutex::default(),
+            ended: SetOnce::new(),
+            cache: Cache::new(directory.path()),
+        }
+    }
 }
 
 /// The guest behind the handles with one token.
@@ -246,6 +261,7 @@ struct End(Arc<Progress>, Calls);
 impl Drop for End {
     fn drop(&mut self) {
         self.1.close();
+        self.0.cache.release();
         self.0.interim_node.lock().take();
         drop(self.0.ended.set((StopReason::RuntimeEnded, Ok(()))));
     }

@@ -23,6 +23,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Bu
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::stamps;
 use crate::concord::{Answered, answer_call};
 use crate::error::{Error, ErrorKind};
 use crate::limits::GUEST_BYTES;
@@ -281,6 +282,9 @@ impl Connection {
 async fn answer(id: u32, node: LocalNode, call: Bytes, upload: Upload) -> Done {
     let work = async {
         upload.finish(call.len()).await?;
+        if stamps::is_stamped_get(&call) {
+            return stamps::answer(node, call).await.map(|first| (first, None));
+        }
         match call.is_empty() {
             true => Ok((call, None)),
             false => answer_call(node, call)

@@ -35,7 +35,8 @@ impl Discovery {
         }
         let name = self.directory.path().display().to_string();
         let calls = Calls::over_socket(self.link.clone(), name, self.config.request_timeout);
-        let ((must_stop, stop), progress) = (watch::channel(false), Arc::<Progress>::default());
+        let (must_stop, stop) = watch::channel(false);
+        let progress = Arc::new(Progress::new(&self.directory));
         let end = End(Arc::clone(&progress), calls.clone());
         concord_raft::tasks::spawn_alone(async move {
             let ended = self.run(found, stop, &end.0).await;
@@ -62,6 +63,7 @@ impl Discovery {
             if may_hold_leases && is_alive.is_none() {
                 is_alive = GuestLock::take(self.directory.path());
             }
+            progress.cache.expect_next_owner();
             match found {
                 Found::Owner(stream) => self.use_owner(stream, &mut must_stop).await,
                 Found::Node(node) => {
@@ -118,6 +120,7 @@ impl Discovery {
         if is_program {
             tracing::info!(directory = %self.directory.path().display(), "this process is now the owner");
             drop(progress.node.set(node.clone()));
+            progress.cache.release();
         } else {
             *progress.interim_node.lock() = Some(node.clone());
         }

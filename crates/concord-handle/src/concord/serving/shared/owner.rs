@@ -22,6 +22,7 @@ use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 use super::connection::Handover;
 use super::directory::{Lock, SOCKET};
+use super::stamps::Issuing;
 use super::{connection, unless_stopped, upload};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{GUEST_BYTES, GUESTS_MAX};
@@ -49,6 +50,8 @@ pub(super) async fn open(
     });
     let (directory, lock) = (lock.directory.clone(), Arc::new(Mutex::new(Some(lock))));
     upload::remove_all(directory.path());
+    #[cfg(test)]
+    super::stamps::planted::before_takeover(directory.path());
     let handover = handover(config, role, opener);
     let config = config.clone().interface(Guests(Arc::clone(&lock), handover));
     let opened = concord_node::open(config).await;
@@ -136,6 +139,8 @@ impl Bound for Guests {
             guests_max: guests_max(node),
         };
         let owner = Owner {
+            // I6: the store of a member can change on another node, which clears no stamp here.
+            stamps: (!config.is_member()).then(|| Issuing::start(node, lock.directory.path())),
             node: node.clone(),
             handover: self.1.clone(),
             is_member: config.is_member(),
@@ -201,6 +206,8 @@ impl Server for Listening {
 }
 
 struct Owner {
+    /// The first field, so that the stamps end before the lock does.
+    stamps: Option<Issuing>,
     node: LocalNode,
     handover: Handover,
     is_member: bool,
@@ -223,7 +230,10 @@ impl Owner {
         }
         // The next owner is waiting, or the stop has finished that work already.
         node.leave_overdue();
-        let Self { socket, lock, .. } = self;
+        let Self {
+            stamps, socket, lock, ..
+        } = self;
+        drop(stamps);
         if lock.is_current() && lock.directory.file(SOCKET) == socket.1 {
             // The next owner removes a socket that stays.
             drop(fs::remove_file(lock.directory.path().join(SOCKET)));
@@ -278,10 +288,13 @@ impl Owner {
         }
     }
 
-    /// Replaces a socket that was deleted, and follows changes of the permissions and of the machine version.
+    /// Replaces files that were deleted, and follows changes of the permissions and of the machine version.
     fn check(&mut self) {
         if !self.lock.is_current() {
             return;
+        }
+        if let Some(stamps) = &self.stamps {
+            stamps.repair();
         }
         self.write_record();
         let directory = &self.lock.directory;

@@ -23,17 +23,17 @@ use crate::error::ErrorKind;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn config(path: &Path) -> Config {
+pub(super) fn config(path: &Path) -> Config {
     let mut config = Config::at(path).shared().request_timeout(TIMEOUT);
     config.log.segment_bytes = 1 << 20;
     config
 }
 
-async fn open(path: &Path) -> Concord {
+pub(super) async fn open(path: &Path) -> Concord {
     Concord::open(config(path)).await.unwrap()
 }
 
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
+pub(super) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     let mut ticks = tokio::time::interval(Duration::from_millis(10));
     let polling = async {
         while !holds().await {
@@ -43,7 +43,7 @@ async fn until(mut holds: impl AsyncFnMut() -> bool) {
     tokio::time::timeout(TIMEOUT, polling).await.unwrap();
 }
 
-async fn number(db: &Concord, key: &str) -> i64 {
+pub(super) async fn number(db: &Concord, key: &str) -> i64 {
     db.get(key).await.unwrap().data.unwrap().to_doc().unwrap()
 }
 
