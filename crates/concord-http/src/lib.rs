@@ -13,6 +13,7 @@
 //! for administration, are beside their handlers. [`json`] lists those that the command line prints.
 
 mod decode;
+mod stamps;
 mod templates;
 
 mod extract;

@@ -26,6 +26,7 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::record::of_entry;
 use crate::respond::value::value_of;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
+use crate::stamps::{Stamps, with_stamps};
 use concord_kv::Error;
 use concord_kv::interface::batch_too_large;
 use concord_kv::write::Item;
@@ -206,6 +207,7 @@ pub(crate) struct BulkGetParams {
 pub(crate) async fn get_many(
     app: App,
     Query(params, common, _): Query<BulkGetParams, ReadParams>,
+    stamps: Stamps,
     Json(body): Json<KeysBody>,
 ) -> ApiResult {
     check_count(body.keys.len())?;
@@ -228,7 +230,15 @@ pub(crate) async fn get_many(
         revision: found.revision.get(),
         results: results.collect(),
     };
-    ok(answer, found.revision)
+    let response = ok(answer, found.revision)?;
+    if stamps == Stamps::Unwanted {
+        return Ok(response);
+    }
+    let keys: Vec<&[u8]> = body.keys.iter().map(String::as_bytes).collect();
+    Ok(with_stamps(
+        response,
+        app.concord.stamps_of(&keys, found.revision),
+    ))
 }
 
 /// The result of a bulk delete for one key.

@@ -7,6 +7,7 @@ use axum::extract::FromRequestParts;
 use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue};
+use axum::response::IntoResponse as _;
 use concord_api::{
     ConditionParams, DeleteAnswer, DeleteParams, GetParams, PutAnswer, PutBody, PutParams, RecordBody,
 };
@@ -25,10 +26,11 @@ use crate::respond::tag::{Known, Representation};
 use crate::respond::value::{text, value_of};
 use crate::routes::changes::past;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
-use concord_kv::ErrorKind;
+use crate::stamps::{Stamps, with_stamps};
 use concord_kv::document::document_to_json;
 use concord_kv::interface::key_not_found;
 use concord_kv::read::Entry;
+use concord_kv::{Answer, ErrorKind};
 
 /// How many bytes a JSON response needs besides the key and the value: an estimate.
 const ENVELOPE_BYTES: usize = 256;
@@ -141,11 +143,24 @@ pub(crate) async fn get(
     Query(params, common, time): Query<GetParams, ReadParams, TimeParams>,
     wanted: Wanted,
 ) -> ApiResult {
-    let mut get = app.concord.get(&key).plan(app.plan(&common)?);
+    let plan = app.plan(&common)?;
+    if wanted.stamps == Stamps::Wanted {
+        // Boxed, so that the future of every other read stays small.
+        let (found, stamp) = Box::pin(app.concord.get_with_stamp(key.as_bytes(), plan)).await?;
+        // The absence of a key has a stamp too.
+        let response = show(&key, &found, &params, &wanted).into_response();
+        return Ok(with_stamps(response, stamp));
+    }
+    let mut get = app.concord.get(&key).plan(plan);
     if let Some(revision) = past(&app, params.revision, time.at.as_deref(), &common).await? {
         get = get.revision(revision);
     }
     let found = get.await?;
+    show(&key, &found, &params, &wanted)
+}
+
+/// Returns the response to a read of a key.
+fn show(key: &PathKey, found: &Answer<Option<Entry>>, params: &GetParams, wanted: &Wanted) -> ApiResult {
     let Some(entry) = &found.data else {
         return Err(key_not_found(key.as_bytes(), found.revision).into());
     };
@@ -215,6 +230,7 @@ pub(crate) struct Wanted {
     representation: Representation,
     /// The versions in `If-None-Match`.
     known: Known,
+    stamps: Stamps,
 }
 
 impl<S: Sync> FromRequestParts<S> for Wanted {
@@ -229,6 +245,7 @@ impl<S: Sync> FromRequestParts<S> for Wanted {
         Ok(Self {
             representation,
             known: Known::of(&parts.headers),
+            stamps: Stamps::of(parts),
         })
     }
 }

@@ -34,6 +34,7 @@ use crate::server::gateway::advice_without_node;
 use crate::server::http1_errors::ErrorBodies;
 use crate::server::intake::{Intake, check_streams};
 use crate::server::pipeline::stamped;
+use crate::stamps;
 use crate::templates::Routes;
 
 /// The header by which a client says that it holds the lock of `GUESTS` for as long as it lives.
@@ -122,6 +123,7 @@ impl Shared {
             self.has_invisible_client.call_once(unmark);
         }
         let mut request = self.intake.checked(request).await?;
+        stamps::note_wish(&mut request);
         if request.uri().path() == concord_api::login::PATH {
             request.extensions_mut().insert(Visitor {
                 address: None,
