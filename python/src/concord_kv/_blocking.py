@@ -9,8 +9,8 @@ from . import _settings
 from ._client import Client
 from ._drivers import T
 from ._drivers.threads import Threads, finish
+from ._operations import gets, limiters, locks, queues, schedules, transactions, watches
 from ._operations import keys as key_operations
-from ._operations import limiters, locks, queues, schedules, transactions, watches
 from ._operations.claimer import Rules
 from ._results import Decision, Enqueued, Event, JobInfo, QueueStatus, Record, Records, ScheduleInfo
 from ._settings import TIMEOUT_DEFAULT
@@ -76,7 +76,7 @@ class Concord(BaseConcord):
 
     def get(self, key: str, default: object = None) -> Any:
         """Returns the value, or `default` if the key is absent."""
-        return finish(key_operations.get(self._client, key, default))
+        return finish(gets.get(self._client, key, default))
 
     def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
         """Returns the values of those keys that exist, all at one revision."""

@@ -29,8 +29,8 @@ from ._errors import (
     Wait,
 )
 from ._names import escape_name
+from ._operations import gets, joined_gets, limiters, locks, queues, schedules, transactions, watches
 from ._operations import keys as key_operations
-from ._operations import limiters, locks, queues, schedules, transactions, watches
 from ._operations.claimer import Rules
 from ._operations.claims import Claim
 from ._results import Decision, Enqueued, Event, JobInfo, QueueStatus, Record, Records, ScheduleInfo
@@ -134,7 +134,7 @@ class Concord(BaseConcord):
 
     async def get(self, key: str, default: object = None) -> Any:
         """Returns the value, or `default` if the key is absent."""
-        return await key_operations.get(self._client, key, default)
+        return await gets.get(self._client, key, default, joined_gets.fetch_joined)
 
     async def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
         """Returns the values of those keys that exist, all at one revision."""

@@ -10,6 +10,7 @@ from .._drivers import Operation
 from .._errors import Error, NotFound
 from .._results import Record, Records
 from .._times import Duration, encode_duration
+from .._transport.call import Call
 from .._transport.messages import Request
 from .._values import Fields, check_count, decode_key, decode_value, encode_value, integer, items, text
 
@@ -20,7 +21,7 @@ _PUT_KEYS_MAX = 10_000
 _is_plain = re.compile(r"[A-Za-z0-9_.:-]+").fullmatch
 
 
-def _path(key: str) -> str:
+def path_of(key: str) -> str:
     if not text(key, "a key"):
         raise Error("invalid_key", "a key must not be empty")
     # /kv/bulk is another route.
@@ -57,8 +58,13 @@ def decode_record(fields: Fields) -> Record:
 
 
 async def find(client: Client, key: str, query: str = "") -> Fields | None:
+    return await record_of(client.call(Request("GET", path_of(key) + query)))
+
+
+async def record_of(call: Call) -> Fields | None:
+    """Runs the read of a key. Returns `None` if that is absent."""
     try:
-        return await client.read(_path(key) + query)
+        return await call.run()
     except NotFound as error:
         # An older server answers an unknown route with the same code.
         if "key" not in error.details:
@@ -70,13 +76,8 @@ async def find_at(client: Client, key: str, revision: int | None) -> tuple[Field
     """Reads at a revision, or at the newest one, and also returns that revision."""
     if revision is not None:
         return await find(client, key, f"?revision={revision}"), revision
-    call = client.call(Request("GET", _path(key)))
-    try:
-        found = await call.run()
-    except NotFound as error:
-        if "key" not in error.details:
-            raise
-        found = None
+    call = client.call(Request("GET", path_of(key)))
+    found = await record_of(call)
     revision = call.response.revision()
     if revision is None:
         raise Error("bad_response", "the answer lacks X-Concord-Revision: let the proxy pass on this header")
@@ -126,7 +127,7 @@ async def record(client: Client, key: str) -> Record | None:
 async def put(
     client: Client, key: str, value: object, ttl: Duration | None, mod_revision: int | None, absent: bool, present: bool
 ) -> int:
-    path = _path(key) + _conditions(mod_revision, absent, present)
+    path = path_of(key) + _conditions(mod_revision, absent, present)
     answer = await client.write("PUT", path, put_fields(value, ttl))
     return int(answer["revision"])
 
@@ -141,7 +142,7 @@ async def put_many(client: Client, values: Mapping[str, object], ttl: Duration |
 
 
 async def delete(client: Client, key: str, mod_revision: int | None) -> bool:
-    answer = await client.write("DELETE", _path(key) + _conditions(mod_revision))
+    answer = await client.write("DELETE", path_of(key) + _conditions(mod_revision))
     return bool(answer["existed"])
 
 
@@ -149,7 +150,7 @@ async def increment(client: Client, key: str, delta: int, ttl: Duration | None) 
     body: Fields = {"delta": integer(delta, "delta")}
     if ttl is not None:
         body["initial_ttl"] = encode_duration(ttl)
-    answer = await client.write("POST", f"{_path(key)}/increment", body)
+    answer = await client.write("POST", f"{path_of(key)}/increment", body)
     return int(answer["value"])
 
 

@@ -179,7 +179,7 @@ class Call:
 
     def _is_final(self, failure: Exception) -> bool:
         """Whether the call ends before its timeout."""
-        if self._request.wait:
+        if self._request.wait or self._request.is_tried_once:
             return True
         if not isinstance(failure, Error):
             return isinstance(failure, ssl.SSLCertVerificationError) and len(self._pool.endpoints) == 1

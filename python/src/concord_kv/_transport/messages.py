@@ -54,6 +54,10 @@ class Request:
     outlasts_throttling: bool = False
     # Whether a closed handle still sends it. A release can be under way when its handle is closed.
     outlasts_close: bool = False
+    # Whether its first failure ends it.
+    is_tried_once: bool = False
+    # Further lines of its head.
+    headers: str = ""
     _content: str = field(init=False, default="")
 
     def __post_init__(self) -> None:
@@ -63,7 +67,7 @@ class Request:
                 _check_unicode(self.body)
 
     def encode(self, base_path: str, headers: str) -> bytes:
-        head = f"{self.method} {base_path}/api/v1{self.path} HTTP/1.1\r\n{headers}"
+        head = f"{self.method} {base_path}/api/v1{self.path} HTTP/1.1\r\n{headers}{self.headers}"
         if self.body is None:
             return f"{head}\r\n".encode()
         # The text is ASCII, so its length is that of its bytes.

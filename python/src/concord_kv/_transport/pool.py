@@ -1,4 +1,4 @@
-"""What a handle has in one process: its connections, the endpoint that it uses, and its write ids."""
+"""What a handle has in one process: its connections, the endpoint that it uses, its cache and its write ids."""
 
 import os
 from collections.abc import Sequence
@@ -8,6 +8,7 @@ from .._drivers import Driver
 from .._errors import Error, is_outdated
 from .._values import Fields
 from .breaker import Breaker
+from .cache import Cache
 from .connection import Connection, Endpoint
 from .messages import Response
 from .semaphore import Semaphore
@@ -39,6 +40,7 @@ class Pool:
         # Until then, a foreign answer probably means a wrong address.
         self.has_answered = False
         self.breaker = Breaker()
+        self.cache = None if self.endpoint.is_remote else Cache(self.endpoint.name)
         self.write_ids = WriteIds()
         self.requests = Semaphore(driver, REQUESTS_MAX)
         self.conflicts = [Semaphore(driver, 1) for _ in range(_CONFLICT_QUEUES)]
@@ -101,6 +103,8 @@ class Pool:
             self._interrupt_polls(endpoint)
 
     def close_idle(self) -> None:
+        if self.cache:
+            self.cache.clear()
         for endpoint in self.endpoints:
             self._disconnect(endpoint)
 

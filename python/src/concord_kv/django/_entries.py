@@ -8,6 +8,7 @@ from typing import Any
 from .._client import Client
 from .._errors import Error
 from .._log import log
+from .._operations import gets
 from .._operations import keys as key_operations
 from .._operations.conflicts import Conflict, until_committed
 from .._times import encode_duration, steady_clock
@@ -81,8 +82,8 @@ class Entries:
         return self.tenant.prefix + hashlib.blake2s(name.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
 
     async def get(self, key: str) -> Any:
-        found = await key_operations.find(self.client, key)
-        return MISSING if found is None else _decode(key, decode_value(found))
+        stored = await gets.get(self.client, key, MISSING)
+        return MISSING if stored is MISSING else _decode(key, stored)
 
     async def exists(self, key: str) -> bool:
         return await key_operations.find(self.client, key) is not None

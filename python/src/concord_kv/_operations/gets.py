@@ -1,0 +1,54 @@
+"""The `get` of an application: from the cache of a directory, or by a request that fills that cache."""
+
+from collections.abc import Callable
+from typing import Any
+
+from .._client import Client
+from .._drivers import Operation
+from .._times import steady_clock
+from .._transport.cache import ABSENT, MISS, WANTS_STAMPS
+from .._transport.messages import Request
+from .._transport.pool import Pool
+from .._values import decode_value
+from .keys import path_of, record_of
+
+# A hit does not wait. A loop of them must still let other tasks and greenlets run.
+_HITS_PER_YIELD = 128
+
+Fetch = Callable[[Client, Pool, str], Operation[Any]]
+
+
+async def fetch(client: Client, pool: Pool, key: str, timeout: float | None = None) -> Any:
+    """Returns the value, or `ABSENT`."""
+    cache = pool.cache if type(key) is str else None
+    sent_at = steady_clock()
+    call = client.call(Request("GET", path_of(key), timeout=timeout, headers=WANTS_STAMPS if cache else ""))
+    found = await record_of(call)
+    value = ABSENT if found is None else decode_value(found)
+    if cache:
+        cache.keep((key,), (value,), call.response, sent_at)
+    return value
+
+
+async def fetch_many(client: Client, pool: Pool, keys: list[str], timeout: float) -> list[Any]:
+    """Does the same for several keys, in one attempt."""
+    headers = WANTS_STAMPS if pool.cache else ""
+    sent_at = steady_clock()
+    request = Request("POST", "/kv/bulk/get", {"keys": keys}, timeout=timeout, headers=headers, is_tried_once=True)
+    call = client.call(request)
+    records = (await call.run())["results"]
+    values = [ABSENT if records[key] is None else decode_value(records[key]) for key in keys]
+    if pool.cache:
+        pool.cache.keep(keys, values, call.response, sent_at)
+    return values
+
+
+async def get(client: Client, key: str, default: object, on_miss: Fetch = fetch) -> Any:
+    pool = client.pool()
+    cache = pool.cache
+    # A subclass of `str` can make different keys equal.
+    if cache is None or pool.is_closed or type(key) is not str or (value := cache.get(key)) is MISS:
+        value = await on_miss(client, pool, key)
+    elif cache.hits % _HITS_PER_YIELD == 0:
+        await client.driver.sleep(0)
+    return default if value is ABSENT else value
