@@ -25,9 +25,10 @@ Work = Callable[[stores.Run], float]
 
 # The processes, the operations of each, and the stores.
 ROWS: dict[str, tuple[int, int, dict[str, Work]]] = {
+    # It reads 100 keys again and again, so nearly all gets of Concord are hits.
     "get": (
         1,
-        5000,
+        20_000,
         {"Concord": stores.get_concord, "redis-py": stores.get_redis, "redis-py, Unix socket": stores.get_redis_socket},
     ),
     "tcp-put": (1, 3000, {"Concord": stores.put_concord_tcp, "redis-py": stores.put_redis}),

@@ -31,7 +31,7 @@ def get_many(cache: BaseCache, _: int) -> None:
     assert cache.get_many(KEYS) == ENTRIES
 
 
-# The calls of one measurement, and what each does.
+# The calls of one measurement, and what each does. On a directory, nearly each `get` is a hit.
 ROWS = {"get": (5000, get), "get_many of 100": (500, get_many)}
 
 

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import celery_compare
 import compare
+import reads
 
-ROWS = {"compare.py": [*compare.ROWS, "import"], "celery_compare.py": celery_compare.ROWS}
+ROWS = {"compare.py": [*compare.ROWS, "import"], "reads.py": reads.ROWS, "celery_compare.py": celery_compare.ROWS}
 
 
 def main() -> None:

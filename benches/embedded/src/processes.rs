@@ -17,8 +17,18 @@ use crate::workload::{Outcome, Row, Store, gets, puts, shuffled_rows, together};
 pub(crate) const WORKER: &str = "worker";
 const PROCESSES: usize = 8;
 /// The name of each measurement, its command, and the processes that take part.
-const OPERATIONS: [(&str, &str, std::ops::Range<usize>); 4] = [
-    ("get, 1 caller in the second process", "get 1", 1..2),
+const OPERATIONS: [(&str, &str, std::ops::Range<usize>); 6] = [
+    ("first get, 1 caller in the third process", "first 1", 2..3),
+    (
+        "repeated get (hits), 1 caller in the second process",
+        "get 1",
+        1..2,
+    ),
+    (
+        "get and put of each row, 1 caller in the second process",
+        "rewrite 1",
+        1..2,
+    ),
     ("put, 8 processes with 8 callers each", "put 8", 0..PROCESSES),
     (
         "update of one row, 8 processes with 1 caller each",
@@ -181,21 +191,39 @@ async fn serve<S: Store>(store: S, number: usize, length: Duration) -> Outcome<(
         };
         let numbers = match command {
             "get" => vec![gets(&*store, &own, end).await? as u64],
+            "first" => vec![check(&*store, &rows).await?],
+            "rewrite" => vec![rewrite(&*store, &mut own, end).await?],
             "put" => vec![puts(&store, &mut own, callers.parse()?, end).await? as u64],
             "once" => vec![puts(&store, &mut own, 1, Instant::now()).await? as u64],
             "update" => together::<S, _>((0..callers.parse()?).map(update).collect())
                 .await?
                 .concat(),
-            _ => {
-                for (id, user) in &own {
-                    if store.get(id).await?.as_ref() != Some(user) {
-                        return Err(format!("the row {id} differs from what was written").into());
-                    }
-                }
-                Vec::new()
-            }
+            _ => vec![check(&*store, &own).await?],
         };
         println!("{numbers:?}");
     }
     Ok(())
+}
+
+/// Reads each row once, and returns their number.
+async fn check(store: &impl Store, rows: &[Row]) -> Outcome<u64> {
+    for (id, user) in rows {
+        if store.get(id).await?.as_ref() != Some(user) {
+            return Err(format!("the row {id} differs from what was written").into());
+        }
+    }
+    Ok(rows.len() as u64)
+}
+
+/// The worst case for the cache of a guest: no get is a hit, and each put has a stamp to clear.
+async fn rewrite(store: &impl Store, rows: &mut [Row], end: Instant) -> Outcome<u64> {
+    let mut count = 0;
+    while Instant::now() < end {
+        let at = count % rows.len();
+        check(store, &rows[at..=at]).await?;
+        rows[at].1.visits += 1;
+        store.put(&rows[at]).await?;
+        count += 1;
+    }
+    Ok(count as u64)
 }
