@@ -24,7 +24,12 @@ def cache_of(db):
 
 def warm(db, key):
     """Reads a key until that is a hit. A slow machine may outlast a stamp."""
-    wait_for(lambda: [db.get(key)] and cache_of(db).get(key) is not MISS)
+
+    def is_hit():
+        db.get(key)
+        return cache_of(db).get(key) is not MISS
+
+    wait_for(is_hit)
 
 
 @pytest.fixture

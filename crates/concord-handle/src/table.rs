@@ -215,7 +215,7 @@ impl<T: DeserializeOwned> Table<T> {
     /// `invalid_value` if the record does not fit `T`; otherwise those of [`Concord::get`].
     pub async fn get(&self, id: impl Display) -> Result<Option<Row<T>>, Error> {
         let key = self.key(id);
-        let found = self.concord.get(&key).plan(self.plan).await?.data;
+        let found = self.concord.get(&key).plan(self.plan).only_record().await?.data;
         let row = found.map(|entry| Row::of_entry(&self.prefix, key, &entry));
         row.transpose()
     }

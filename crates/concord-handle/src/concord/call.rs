@@ -54,7 +54,7 @@ const SNAPSHOT: u64 = 66;
 /// The number of a report: its plan, then the report. It is sent like a row, but with the timeout of its plan.
 #[cfg(feature = "embedded")]
 pub(super) const REPORT: u64 = 120;
-/// The number of a `get` that asks for a stamp: its plan, then its key. It is no row, because no port answers it.
+/// The number of a `get` that asks for a stamp: its plan, its key and its needs. It is no row, because no port answers it.
 #[cfg(feature = "embedded")]
 pub(super) const STAMPED_GET: u64 = 121;
 

@@ -156,8 +156,21 @@ pub struct Get<'a, K> {
     key: K,
     revision: Option<Revision>,
     plan: ReadPlan,
-    /// Whether a guest may use its cache.
-    is_cached: bool,
+    /// `None` if a guest must not use its cache.
+    needs: Option<Needs>,
+}
+
+/// What the caller needs from an answer out of the cache of a guest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Needs {
+    /// The revision and the clock may be those of an earlier read.
+    Record,
+    /// They are current too.
+    WholeAnswer,
+}
+
+concord_core::wire_enums! {
+    Needs { 0 Record, 1 WholeAnswer }
 }
 
 impl<'a, K> Get<'a, K> {
@@ -168,13 +181,19 @@ impl<'a, K> Get<'a, K> {
             key,
             revision: None,
             plan: concord.read_plan(),
-            is_cached: true,
+            needs: Some(Needs::WholeAnswer),
         }
     }
 
     /// Bypasses the cache of a guest: for a key that is about to be written, whose stamp would only slow that write.
     pub(crate) fn uncached(mut self) -> Self {
-        self.is_cached = false;
+        self.needs = None;
+        self
+    }
+
+    /// Says that the caller uses only `data` of the answer. That saves a guest one system call for each hit.
+    pub(crate) fn only_record(mut self) -> Self {
+        self.needs = Some(Needs::Record);
         self
     }
 }
@@ -200,16 +219,16 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Get<'a, K> {
             key,
             revision,
             plan,
-            is_cached,
+            needs,
         } = self;
         if revision.is_some() {
             return call::checked(key_of(key), |key| call::get(concord, plan, key, revision));
         }
         by_backend! { concord.answering(),
             local => local.get(plan, key, revision),
-            remote => call::checked(key_of(key), |key| match is_cached {
-                true => remote.get_cached(concord, plan, key),
-                false => call::get(concord, plan, key, None),
+            remote => call::checked(key_of(key), |key| match needs {
+                Some(needs) => remote.get_cached(concord, plan, key, needs),
+                None => call::get(concord, plan, key, None),
             }),
         }
     }

@@ -145,6 +145,7 @@ impl Remote {
         db: &'a Concord,
         plan: ReadPlan,
         key: concord_core::key::Key,
+        _: super::read::Needs,
     ) -> super::Operation<'a, Result<crate::answer::Answer<Option<crate::answer::Entry>>, Error>> {
         call::get(db, plan, key, None)
     }

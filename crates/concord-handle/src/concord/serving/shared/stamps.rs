@@ -24,8 +24,8 @@ pub(super) use self::cache::Cache;
 pub(super) use self::call::{answer, is_stamped_get};
 pub(in crate::concord) use self::issuer::Issuer;
 pub(super) use self::issuer::Issuing;
-use self::issuer::Needs;
 use crate::answer::{Answer, Entry};
+use crate::concord::read::Needs;
 use crate::concord::write::key_of;
 use crate::concord::{Backend, Concord};
 use crate::error::Error;
@@ -42,7 +42,9 @@ impl Concord {
             && let Some(guest) = self.guest()
         {
             let cache = &guest.guest.progress.cache;
-            let (found, grant) = cache.fetch(self, remote, plan, key_of(key)?).await?;
+            let (found, grant) = cache
+                .fetch(self, remote, plan, key_of(key)?, Needs::Record)
+                .await?;
             return Ok((found, grant.map(|grant| grant.to_string())));
         }
         let found = self.get(key).plan(plan).await?;
@@ -54,7 +56,7 @@ impl Concord {
     #[doc(hidden)]
     pub fn stamps_of(&self, keys: &[&[u8]], revision: Revision) -> Option<String> {
         let node = self.node().ok()?;
-        let grant = Issuer::of(node).grant(node, keys, revision, Needs::Stamps)?;
+        let grant = Issuer::of(node).grant(node, keys, revision, Needs::Record)?;
         Some(grant.to_string())
     }
 }

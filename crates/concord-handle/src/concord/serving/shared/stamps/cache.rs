@@ -21,6 +21,7 @@ use parking_lot::RwLock;
 use super::Found;
 use super::format::{FileIdentity, Grant, Head, Stamp};
 use crate::answer::{Answer, Entry};
+use crate::concord::read::Needs;
 use crate::concord::remote::Remote;
 use crate::concord::{Concord, Operation, call};
 use crate::error::{Error, ErrorKind};
@@ -79,6 +80,7 @@ impl Remote {
         db: &'a Concord,
         plan: ReadPlan,
         key: Key,
+        needs: Needs,
     ) -> Operation<'a, Result<Found, Error>> {
         let Some(guest) = &self.guest else {
             return call::get(db, plan, key, None);
@@ -101,13 +103,13 @@ impl Remote {
         };
         let cache = &guest.guest.progress.cache;
         let wanted = CacheKey { token_hash, key };
-        if let Some(found) = cache.hit(&wanted) {
+        if let Some(found) = cache.hit(&wanted, needs) {
             self.calls.saw_commit(found.revision);
             return Operation::ready(Ok(found));
         }
         Operation::waiting(async move {
             let sent_at = OsClock.uptime();
-            let (found, grant) = cache.fetch(db, self, plan, wanted.key.clone()).await?;
+            let (found, grant) = cache.fetch(db, self, plan, wanted.key.clone(), needs).await?;
             if let Some((grant, sent_at)) = grant.zip(sent_at) {
                 cache.keep(wanted, &found, &grant, sent_at);
             }
@@ -142,10 +144,11 @@ impl Cache {
         remote: &Remote,
         mut plan: ReadPlan,
         key: Key,
+        needs: Needs,
     ) -> Result<(Found, Option<Grant>), Error> {
         if !self.is_unsupported.load(Ordering::Relaxed) {
             let began = tokio::time::Instant::now();
-            match super::call::send(remote, plan, &key).await {
+            match super::call::send(remote, plan, &key, needs).await {
                 Err(error) if error.kind() == ErrorKind::Unsupported => {}
                 answered => return answered,
             }
@@ -155,9 +158,9 @@ impl Cache {
         Ok((call::get(db, plan, key, None).await?, None))
     }
 
-    fn hit(&self, wanted: &CacheKey) -> Option<Found> {
+    fn hit(&self, wanted: &CacheKey, needs: Needs) -> Option<Found> {
         let cached = Arc::clone(self.contents.read().as_ref()?.answers.get(wanted)?);
-        cached.current()
+        cached.current(needs)
     }
 
     /// Returns `None` if the answer is not kept.
@@ -218,14 +221,20 @@ impl Contents {
 
 impl Cached {
     /// Returns the answer that the owner would give now, if the file shows that.
-    fn current(&self) -> Option<Found> {
+    fn current(&self, needs: Needs) -> Option<Found> {
         let uptime = OsClock.uptime()?;
         if uptime >= self.deadline {
             return None;
         }
         let OpenFile { file, identity } = &*self.file;
         // I6: the head comes first. A stamp that is still there afterwards holds for the revision of that head.
-        let head = Head::decode(&os::read_at(file, 0)?, identity.salt)?;
+        let head = match needs {
+            Needs::WholeAnswer => Head::decode(&os::read_at(file, 0)?, identity.salt)?,
+            Needs::Record => Head {
+                revision: self.found.revision,
+                now: self.found.now,
+            },
+        };
         if os::read_at(file, self.stamp.offset) != Some(self.stamp.value.to_be_bytes()) {
             return None;
         }

@@ -8,10 +8,11 @@ use concord_node::LocalNode;
 
 use super::Found;
 use super::format::Grant;
-use super::issuer::{Issuer, Needs};
+use super::issuer::Issuer;
 use crate::concord::call::{Kind, STAMPED_GET, encoded};
 use crate::concord::local::Local;
 use crate::concord::local::serve::malformed;
+use crate::concord::read::Needs;
 use crate::concord::remote::Remote;
 use crate::error::Error;
 
@@ -20,10 +21,12 @@ pub(super) async fn send(
     remote: &Remote,
     plan: ReadPlan,
     key: &Key,
+    needs: Needs,
 ) -> Result<(Found, Option<Grant>), Error> {
     let call = remote.encode(STAMPED_GET, Kind::Reads, &|out| {
         (plan.consistency, (plan.min_revision, plan.max_staleness)).write(out);
         key.write(out);
+        needs.write(out);
     });
     remote.send(call, Kind::Reads, Some(plan.timeout)).await
 }
@@ -43,11 +46,12 @@ pub(in crate::concord) async fn answer(node: LocalNode, call: Bytes) -> Result<B
     u64::read(&mut input).map_err(malformed)?;
     let plan = local.read_plan_from(&mut input).map_err(malformed)?;
     let key = Key::read(&mut input).map_err(malformed)?;
+    let needs = Needs::read(&mut input).map_err(malformed)?;
     input.end().map_err(malformed)?;
     local.check_can_read(&plan)?;
     let found = local.get(plan, key.as_bytes(), None).await?;
     #[cfg(test)]
     super::planted::delay_answer().await;
-    let grant = Issuer::of(&local).grant(&local, &[key.as_bytes()], found.revision, Needs::StampsAndHead);
+    let grant = Issuer::of(&local).grant(&local, &[key.as_bytes()], found.revision, needs);
     Ok(encoded(&(found, grant)))
 }

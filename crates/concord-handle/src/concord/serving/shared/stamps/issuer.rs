@@ -21,6 +21,7 @@ use super::format::{FileIdentity, Grant, HEAD_BYTES, Head, STAMP_BYTES, Stamp};
 #[cfg(test)]
 use super::planted::{self, Bug};
 use crate::concord::background::Background;
+use crate::concord::read::Needs;
 use crate::os;
 
 /// The number of slots. A write also ends the hits of the other keys in its slot.
@@ -29,17 +30,8 @@ const SLOTS: u64 = 1 << 14;
 const GRANT_KEYS_MAX: usize = 64;
 /// The most slots that one publication clears one by one. For more, it empties the file.
 const CLEARED_SLOTS_MAX: usize = 512;
-/// For how many publications after a grant the head is kept current. Writes pay for it only while a guest reads.
+/// For how many publications after a grant the head is kept current. Writes pay for it only while a guest needs it.
 const HEAD_UPDATES: u32 = 256;
-
-/// What a client reads from the file.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Needs {
-    /// Its hits return only values.
-    Stamps,
-    /// Its hits also name the current revision.
-    StampsAndHead,
-}
 
 /// The stamps of one node. It has a file only during [`Issuing`].
 #[derive(Clone, Default)]
@@ -198,7 +190,7 @@ impl StampFile {
         if stamps.iter().all(Option::is_none) {
             return Ok(None);
         }
-        if needs == Needs::StampsAndHead {
+        if needs == Needs::WholeAnswer {
             self.head_updates_left = HEAD_UPDATES;
             self.write_if_different(self.head_of(view), 0)?;
         }

@@ -14,6 +14,7 @@ use concord_core::wire::Wire as _;
 use concord_core::{Machine as _, Store};
 use concord_node::config::{AuditConfig, Config, PeerConfig, Secret};
 use concord_node::directory::STAMPS;
+use futures::FutureExt as _;
 
 use super::cache::{CACHE_BYTES_MAX, VALUE_BYTES_MAX};
 use super::format::Grant;
@@ -91,6 +92,21 @@ async fn i16_a_hit_names_the_current_revision() {
         assert_eq!(guest.revision(), written.revision);
     }
     assert!(hits > 150, "{hits}");
+    owner.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_table_has_hits_and_its_answers_give_no_other_read_an_old_revision() {
+    let dir = tempfile::tempdir().unwrap();
+    let (owner, guest) = pair(config(dir.path())).await;
+    let table = guest.table::<i64>("row:");
+    for value in 0..3 {
+        owner.put("row:a", value).await.unwrap();
+        assert_eq!(table.get("a").await.unwrap().unwrap().value, value);
+        until(async || table.get("a").await.is_ok() && table.get("a").now_or_never().is_some()).await;
+        let written = owner.put("other", value).await.unwrap();
+        assert_eq!(guest.get("row:a").await.unwrap().revision, written.revision);
+    }
     owner.shutdown().await.unwrap();
 }
 
@@ -265,7 +281,7 @@ async fn the_bytes_of_the_call_stay_and_only_the_socket_for_guests_answers_it() 
     let dir = tempfile::tempdir().unwrap();
     let (owner, _guest) = pair(config(dir.path())).await;
     let node = || owner.node().unwrap().clone();
-    let call = Bytes::from_static(b"\x79\0\0\0\x01k");
+    let call = Bytes::from_static(b"\x79\0\0\0\x01k\x01");
     assert!(is_stamped_get(&call));
     let answered = answer(node(), call.clone()).await.unwrap();
     let (found, grant) = <(Found, Option<Grant>)>::from_wire(&answered).unwrap();

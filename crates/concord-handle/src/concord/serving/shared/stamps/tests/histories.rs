@@ -51,13 +51,10 @@ impl History {
         let reply = perform();
         let returned_at = Some(self.clock.fetch_add(1, SeqCst));
         self.hits.fetch_add(reply.is_hit.into(), SeqCst);
-        let (outcome, revision) = match action {
-            Action::Get => (Outcome::Value(reply.value), Some(reply.revision)),
-            // An expiry, whose revision no process learns.
-            Action::Delete => (Outcome::Deleted { existed: true }, None),
-            Action::Put { .. } | Action::PutIf { .. } | Action::Increment { .. } => {
-                (Outcome::Stored, Some(reply.revision))
-            }
+        let outcome = match action {
+            Action::Get => Outcome::Value(reply.value),
+            Action::Delete => Outcome::Deleted { existed: true },
+            Action::Put { .. } | Action::PutIf { .. } | Action::Increment { .. } => Outcome::Stored,
         };
         let operation = Operation {
             node: 0,
@@ -66,7 +63,7 @@ impl History {
             called_at,
             returned_at,
             outcome,
-            revision,
+            revision: reply.revision,
         };
         self.operations.lock().push(operation);
         reply
@@ -78,6 +75,13 @@ impl History {
             token: None,
         };
         self.record(Action::Get, || worker.ask(&request))
+    }
+
+    fn get_record(&self, worker: &mut Worker) {
+        self.record(Action::Get, || Reply {
+            revision: None,
+            ..worker.ask(&Request::GetRecord(self.key))
+        });
     }
 
     fn put(&self, worker: &mut Worker, value: i64, ttl: Option<Duration>) {
@@ -98,6 +102,7 @@ impl History {
                 for reader in readers.iter_mut() {
                     inner.spawn(move || {
                         repeat_until(|| {
+                            self.get_record(reader);
                             self.get(reader);
                             work.is_finished()
                         });
@@ -111,7 +116,7 @@ impl History {
     fn read_twice(&self, readers: &mut [Worker]) {
         for reader in readers {
             self.get(reader);
-            self.get(reader);
+            self.get_record(reader);
         }
     }
 }

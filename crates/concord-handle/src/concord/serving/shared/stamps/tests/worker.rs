@@ -10,9 +10,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::RestoreOptions;
-use crate::concord::Concord;
 use crate::concord::shared::stamps::planted::{BEHAVIOUR, Behaviour};
 use crate::concord::shared::tests::config;
+use crate::concord::{Concord, Get};
 use crate::error::ErrorKind;
 
 const VARIABLE: &str = "STAMPS_WORKER";
@@ -30,6 +30,8 @@ pub(super) enum Request {
         value: i64,
         ttl: Option<Duration>,
     },
+    /// Reads as a table does. The revision of the reply means nothing.
+    GetRecord(usize),
     IsOwner,
     CreateToken,
     Revoke(String),
@@ -41,7 +43,7 @@ pub(super) enum Request {
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Reply {
     pub(super) value: Option<i64>,
-    pub(super) revision: u64,
+    pub(super) revision: Option<u64>,
     /// The secret of a token, or the name of a backup.
     pub(super) text: String,
     pub(super) is_hit: bool,
@@ -116,41 +118,42 @@ pub(super) fn serve_if_worker() -> bool {
 async fn perform(db: &Concord, request: Request) -> Reply {
     let mut reply = Reply::default();
     match request {
-        Request::Get { key, token: None } => return get(db, key).await,
+        Request::Get { key, token: None } => return get(db, db.get(key.to_string())).await,
+        Request::GetRecord(key) => return get(db, db.get(key.to_string()).only_record()).await,
         Request::Get {
             key,
             token: Some(token),
-        } => return get(&db.as_principal(&token), key).await,
+        } => return get(db, db.as_principal(&token).get(key.to_string())).await,
         Request::Put { key, value, ttl } => {
             let mut put = db.put(key.to_string(), value);
             if let Some(ttl) = ttl {
                 put = put.ttl(ttl);
             }
-            reply.revision = put.await.unwrap().revision.get();
+            reply.revision = Some(put.await.unwrap().revision.get());
         }
         Request::IsOwner => reply.is_owner = !db.is_guest(),
         Request::CreateToken => {
             let token = db.create_token().role("viewer").await.unwrap();
             reply.text = token.secret.expose().to_owned();
         }
-        Request::Revoke(token) => reply.revision = db.revoke_token(&token).await.unwrap().get(),
+        Request::Revoke(token) => reply.revision = Some(db.revoke_token(&token).await.unwrap().get()),
         Request::Backup => reply.text = db.backups().create().await.unwrap().name.to_string(),
         Request::Restore(name) => {
             let restored = db.backups().restore(&name, RestoreOptions::default()).await;
-            reply.revision = restored.unwrap().revision.get();
+            reply.revision = Some(restored.unwrap().revision.get());
         }
         Request::Stop => db.shutdown().await.unwrap(),
     }
     reply
 }
 
-async fn get(db: &Concord, key: usize) -> Reply {
-    let read = db.get(key.to_string()).into_future();
+async fn get(db: &Concord, read: Get<'_, String>) -> Reply {
+    let read = read.into_future();
     let is_hit = read.answer().is_some() && db.is_guest();
     match read.await {
         Ok(found) => Reply {
             value: found.data.map(|entry| entry.to_doc().unwrap()),
-            revision: found.revision.get(),
+            revision: Some(found.revision.get()),
             is_hit,
             ..Reply::default()
         },
