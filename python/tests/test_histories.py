@@ -125,6 +125,9 @@ def test_reads_are_linearizable_under_an_owner_without_stamps(db, directory):
         run.wait_for_readers("called")
         assert not any(read.get("hits") for read in run.reads)
         (directory / "concord.toml").write_text("")
+        # The readers start the present program. Only a restart then raises the machine version.
+        kill_program(directory)
+        run.write()
         concord("serve", directory, "--restart")
         run.write()
         run.wait_for_readers()

@@ -139,7 +139,11 @@ def test_a_server_that_is_a_guest_passes_stamps_on_and_a_port_grants_none(db, di
         db.put("k", 1)
         warm(db, "k")
         owner.call("PUT", "/kv/k", {"value": 2})
-        assert db.get("k") == 2
+        assert db.get("k") == db.record("k").value == 2
+        # The server answers no read from a cache of its own.
+        with frozen(owner.process.pid), concord_kv.open(directory, timeout=0.3) as hurried:
+            with pytest.raises(concord_kv.Unavailable):
+                hurried.record("k")
         headers = {"x-concord-stamps": "1", "content-type": "application/json"}
         for path, body in (("k", None), ("bulk/get", b'{"keys":["k"]}')):
             request = urllib.request.Request(f"{owner.url}/api/v1/kv/{path}", body, headers)

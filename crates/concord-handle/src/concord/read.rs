@@ -185,13 +185,13 @@ impl<'a, K> Get<'a, K> {
         }
     }
 
-    /// Bypasses the cache of a guest: for a key that is about to be written, whose stamp would only slow that write.
+    /// Bypasses the cache of a guest: for a key that is about to be written, or for the exact clock of the owner.
     pub(crate) fn uncached(mut self) -> Self {
         self.needs = None;
         self
     }
 
-    /// Says that the caller uses only `data` of the answer. That saves a guest one system call for each hit.
+    /// Uses the cache of a guest for a caller that needs only `data` of the answer. A hit then saves one system call.
     pub(crate) fn only_record(mut self) -> Self {
         self.needs = Some(Needs::Record);
         self
@@ -200,7 +200,13 @@ impl<'a, K> Get<'a, K> {
 
 impl<'a, K: AsRef<[u8]> + Send + 'a> Get<'a, K> {
     read_options!(plan);
-    takes_plan!();
+
+    /// Sets all read options at once: for interfaces and transactions. Their reads bypass the cache of a guest.
+    #[doc(hidden)]
+    pub fn plan(mut self, plan: ReadPlan) -> Self {
+        self.plan = plan;
+        self.uncached()
+    }
 
     /// Reads the key as it was at this revision.
     pub fn revision(mut self, revision: Revision) -> Self {

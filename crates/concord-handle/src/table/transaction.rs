@@ -390,7 +390,7 @@ impl Tx {
     /// Reads a stored record, and remembers it for the commit.
     pub(super) async fn read(&self, key: &Key) -> Result<Option<Record>, Error> {
         let read = |plan, revision: Option<Revision>| {
-            let get = self.concord.get(key.clone()).plan(plan).uncached();
+            let get = self.concord.get(key.clone()).plan(plan);
             revision
                 .into_iter()
                 .fold(get, |get, revision| get.revision(revision))

@@ -100,7 +100,7 @@ impl<'a> Update<'a> {
 
     async fn read(&self) -> Result<RowRead, Error> {
         let plan = ReadPlan::new(ReadConsistency::Leader, self.concord.request_timeout());
-        let found = self.concord.get(self.key.clone()).plan(plan).uncached().await?;
+        let found = self.concord.get(self.key.clone()).plan(plan).await?;
         Ok(RowRead {
             revision: found.revision,
             record: found.data.map(|entry| entry.to_record(self.key.clone())),
