@@ -156,6 +156,21 @@ pub struct Get<'a, K> {
     key: K,
     revision: Option<Revision>,
     plan: ReadPlan,
+    /// `None` if a guest must not use its cache.
+    needs: Option<Needs>,
+}
+
+/// What the caller needs from an answer out of the cache of a guest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Needs {
+    /// The revision and the clock may be those of an earlier read.
+    Record,
+    /// They are current too.
+    WholeAnswer,
+}
+
+concord_core::wire_enums! {
+    Needs { 0 Record, 1 WholeAnswer }
 }
 
 impl<'a, K> Get<'a, K> {
@@ -166,13 +181,32 @@ impl<'a, K> Get<'a, K> {
             key,
             revision: None,
             plan: concord.read_plan(),
+            needs: Some(Needs::WholeAnswer),
         }
+    }
+
+    /// Bypasses the cache of a guest: for a key that is about to be written, or for the exact clock of the owner.
+    pub(crate) fn uncached(mut self) -> Self {
+        self.needs = None;
+        self
+    }
+
+    /// Uses the cache of a guest for a caller that needs only `data` of the answer. A hit then saves one system call.
+    pub(crate) fn only_record(mut self) -> Self {
+        self.needs = Some(Needs::Record);
+        self
     }
 }
 
 impl<'a, K: AsRef<[u8]> + Send + 'a> Get<'a, K> {
     read_options!(plan);
-    takes_plan!();
+
+    /// Sets all read options at once: for interfaces and transactions. Their reads bypass the cache of a guest.
+    #[doc(hidden)]
+    pub fn plan(mut self, plan: ReadPlan) -> Self {
+        self.plan = plan;
+        self.uncached()
+    }
 
     /// Reads the key as it was at this revision.
     pub fn revision(mut self, revision: Revision) -> Self {
@@ -191,13 +225,17 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Get<'a, K> {
             key,
             revision,
             plan,
+            needs,
         } = self;
         if revision.is_some() {
             return call::checked(key_of(key), |key| call::get(concord, plan, key, revision));
         }
         by_backend! { concord.answering(),
             local => local.get(plan, key, revision),
-            _ => call::checked(key_of(key), |key| call::get(concord, plan, key, revision)),
+            remote => call::checked(key_of(key), |key| match needs {
+                Some(needs) => remote.get_cached(concord, plan, key, needs),
+                None => call::get(concord, plan, key, None),
+            }),
         }
     }
 }
@@ -265,6 +303,7 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Exists<'a, K> {
             key,
             revision,
             plan,
+            ..
         } = self.0;
         if revision.is_some() {
             return call::checked(key_of(key), |key| call::exists(concord, plan, key, revision));
@@ -295,6 +334,7 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for GetTtl<'a, K> {
             key,
             revision,
             plan,
+            ..
         } = self.0;
         by_backend! { concord.answering(),
             local => local.ttl(plan, key, revision),
