@@ -1,15 +1,13 @@
 """Real workers of Celery for the tests."""
 
-import contextlib
 import json
 import os
-import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import celery_app
-from processes import PATIENCE, wait_for
+from processes import PATIENCE, kill_group, wait_for
 
 from concord_kv._drivers.threads import finish
 
@@ -97,8 +95,7 @@ class Shop:
         (self.traces / name).touch()
 
     def kill(self, worker):
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(worker.pid, signal.SIGKILL)
+        kill_group(worker.pid)
         worker.wait(PATIENCE)
 
     def close(self):

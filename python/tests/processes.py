@@ -109,6 +109,12 @@ def program_of(directory):
     return int((directory / "http.pid").read_text())
 
 
+def kill_group(leader):
+    # macOS answers with EPERM if all processes of the group are zombies.
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.killpg(leader, signal.SIGKILL)
+
+
 def kill_program(directory):
     with contextlib.suppress(FileNotFoundError, NotADirectoryError, ProcessLookupError, psutil.Error):
         pid = program_of(directory)
@@ -190,6 +196,5 @@ class Script(subprocess.Popen):
         return output.strip()
 
     def __exit__(self, *details):
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(self.pid, signal.SIGKILL)
+        kill_group(self.pid)
         super().__exit__(*details)

@@ -247,6 +247,7 @@ def test_a_script_ends_only_after_the_backup_that_is_due(script, directory):
     assert len(list(directory.glob("backups/*.backup"))) == 1
 
 
+@pytest.mark.skipif(not psutil.LINUX, reason="only on Linux does the program follow a limit of its memory")
 def test_a_client_with_more_memory_replaces_a_small_server(db, script, directory):
     script('db.put("key", 1)').result()
     subprocess.run(["concord", "serve", directory, "--stop"], check=True)
