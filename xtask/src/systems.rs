@@ -1,17 +1,19 @@
-//! `systems`: checks that the default members of the workspace compile for Windows, macOS and ARM64.
+//! `systems`: checks that the default members of the workspace compile for Windows, macOS and ARM64. For macOS, it also
+//! checks what else the workflows compile there: `xtask` and some tests.
 //!
 //! It links and runs nothing, and leaves out the parts in C. So it needs no compiler or SDK of those systems.
 
 use std::path::Path;
 use std::process::Command;
 
+use crate::crates::Crates;
 use crate::{Failure, shell, toolchain};
 
-const TARGETS: [&str; 3] = [
-    "x86_64-pc-windows-msvc",
-    "aarch64-apple-darwin",
-    "aarch64-unknown-linux-gnu",
-];
+const MACOS: &str = "aarch64-apple-darwin";
+const TARGETS: [&str; 3] = ["x86_64-pc-windows-msvc", MACOS, "aarch64-unknown-linux-gnu"];
+
+/// The crate whose tests the workflow runs on macOS.
+const TESTED_ON_MACOS: &str = "concord-raft";
 
 /// The packages whose build scripts compile C.
 const WITH_C: [&str; 3] = ["libmimalloc-sys", "ring", "zstd-sys"];
@@ -22,7 +24,14 @@ pub(crate) fn run() -> Result<(), Failure> {
     let libraries = c_libraries()?;
     let checks = TARGETS.map(|target| check(&toolchain, target, &libraries));
     let mut checks = checks.into_iter().collect::<Result<Vec<_>, _>>()?;
-    checks.iter_mut().try_for_each(shell::run)
+    checks.iter_mut().try_for_each(shell::run)?;
+    shell::run(check(&toolchain, MACOS, &libraries)?.args(["--package", "xtask"]))?;
+    let tested = Crates::one(TESTED_ON_MACOS);
+    shell::run(
+        check(&toolchain, MACOS, &libraries)?
+            .arg("--tests")
+            .args(tested.arguments()),
+    )
 }
 
 /// Returns the `links` keys of [`WITH_C`]. That of `ring` changes with its version.
@@ -68,6 +77,20 @@ fn check(toolchain: &Path, target: &str, libraries: &[String]) -> Result<Command
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_job_for_macos_compiles_only_the_checked_tests() {
+        let workflow = include_str!("../../.github/workflows/test.yml");
+        let (_, job) = workflow.split_once("\n  macos:\n").unwrap();
+        let checked = format!("xtask test {} ", TESTED_ON_MACOS.trim_start_matches("concord-"));
+        assert!(job.contains(&checked));
+        for command in job.split("cargo ").skip(1) {
+            assert!(
+                command.starts_with(&checked) || command.starts_with("xtask test python"),
+                "{command}"
+            );
+        }
+    }
 
     #[test]
     fn a_target_that_cannot_be_checked_is_an_error() {
