@@ -91,22 +91,26 @@ fn without_compiler(dockerfile: &str) -> Result<String, Failure> {
     Ok(format!("FROM scratch AS build\nCOPY . /\nFROM {last}"))
 }
 
-/// Pushes the saved images, and then the tag of the version.
+/// Pushes the saved images, and then the tags that name both.
 pub(super) fn publish(Image(name): &Image, images: &Path, remote: Remote) -> Result<(), Failure> {
     let tagged = format!("{name}:{VERSION}");
     if is_published(remote(&mut docker(&["buildx", "imagetools", "inspect", &tagged])))? {
         shell::say(&format!("{tagged} is already published"));
         return Ok(());
     }
-    let mut combine = docker(&["buildx", "imagetools", "create", "--tag", &tagged]);
+    let mut singles = Vec::new();
     for machine in Platform::ALL.into_iter().filter_map(Platform::debian_machine) {
         let single = format!("{tagged}-{machine}");
         remote(docker(&["load", "--input"]).arg(saved(images, machine)))?;
         remote(&mut docker(&["tag", &local_name(machine), &single]))?;
         remote(&mut docker(&["push", &single]))?;
-        combine.arg(single);
+        singles.push(single);
     }
-    remote(&mut combine).map(drop)
+    // The version comes last, because a second attempt does nothing if that tag exists.
+    for tag in [format!("{name}:latest"), tagged] {
+        remote(docker(&["buildx", "imagetools", "create", "--tag", &tag]).args(&singles))?;
+    }
+    Ok(())
 }
 
 fn local_name(machine: &str) -> String {
@@ -140,7 +144,8 @@ mod tests {
                     [_, _, "inspect", tag] if !has(tag) => return Err(format!("ERROR: {tag}: not found")),
                     ["push", tag] => tags.push(tag.into()),
                     [_, _, "create", "--tag", tag, one, other] => {
-                        assert!(!has(tag) && has(one) && has(other) && one != other);
+                        assert!(!has(tag) || tag.ends_with(":latest"));
+                        assert!(has(one) && has(other) && one != other);
                         tags.push(tag.into());
                     }
                     _ => {}
@@ -153,11 +158,12 @@ mod tests {
     #[test]
     fn the_version_gets_its_tag_once_and_only_with_both_architectures() {
         let version = format!("registry.invalid/a:{VERSION}");
-        for calls in 0..8 {
+        for calls in 0..9 {
             let mut tags = Vec::new();
             assert!(attempt(&mut tags, calls).is_err() && !tags.contains(&version));
             attempt(&mut tags, usize::MAX).unwrap();
             assert!(tags.contains(&version));
+            assert!(tags.contains(&"registry.invalid/a:latest".to_owned()));
             attempt(&mut tags, 1).unwrap();
         }
     }
