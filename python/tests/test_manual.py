@@ -29,9 +29,10 @@ def started(db, directory, monkeypatch):
     monkeypatch.chdir(directory.parent)
 
 
-def test_the_example_of_the_package_counts_its_runs():
+@pytest.mark.parametrize("page", ["python/README.md", "python/pypi.md"])
+def test_the_example_of_the_package_counts_its_runs(page):
     for expected in ["run 1", "run 2"]:
-        with Script(examples("python/README.md")[:1]) as example:
+        with Script(examples(page)[:1]) as example:
             assert example.result() == expected
 
 

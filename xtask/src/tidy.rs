@@ -23,7 +23,7 @@ use crate::{Failure, shell};
 
 type Rule = (&'static str, fn(&Tree) -> Vec<Finding>);
 
-const RULES: [Rule; 25] = [
+const RULES: [Rule; 26] = [
     ("module header", structure::module_header),
     ("file length", structure::file_length),
     ("no logic in lib.rs", structure::no_logic_in_lib),
@@ -43,6 +43,7 @@ const RULES: [Rule; 25] = [
     ("one build", documents::bare_package),
     ("link", links::link),
     ("index", links::index),
+    ("registry-page", links::registry_page),
     ("path", paths::in_documents),
     ("page", paths::pages_in_sources),
     ("figure", documents::figure),

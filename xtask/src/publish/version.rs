@@ -5,8 +5,9 @@ use std::path::Path;
 use crate::{Failure, VERSION, files};
 
 /// Files with a version of their own, and the line that has it.
-const LINES: [(&str, &str); 3] = [
+const LINES: [(&str, &str); 4] = [
     ("python/pyproject.toml", "version = \"VERSION\""),
+    ("python/pyproject.toml", "server = [\"concord-server==VERSION\"]"),
     ("deploy/helm/concord/Chart.yaml", "version: VERSION"),
     ("deploy/helm/concord/Chart.yaml", "appVersion: VERSION"),
 ];

@@ -10,6 +10,29 @@ use super::source::{Finding, Source, Tree};
 /// Each directory with the index of its pages. The first entry that contains a page applies.
 const INDEXES: [(&str, &str); 2] = [("docs/adr/", "docs/adr/README.md"), ("docs/", "docs/README.md")];
 
+/// The names of the pages that registries show.
+const REGISTRY_PAGES: [&str; 2] = ["/crates-io.md", "/pypi.md"];
+/// Text that is of no use to a reader without the repository.
+const OF_A_CHECKOUT: [&str; 6] = ["checkout", "../", "./python", "./crates", "--path", "docs/"];
+
+/// Requires that the page for a registry needs no other file of the repository.
+pub(super) fn registry_page(tree: &Tree) -> Vec<Finding> {
+    let is_for_registry = |file: &&Source| REGISTRY_PAGES.iter().any(|name| file.path.ends_with(name));
+    let mut findings = Vec::new();
+    for file in tree.documents().filter(is_for_registry) {
+        for (line, target) in markdown::local_links(file) {
+            findings.push(file.finding(line, format!("the link to `{target}` is dead on a registry")));
+        }
+        for text in OF_A_CHECKOUT.iter().filter(|text| file.text.contains(**text)) {
+            findings.push(Finding::about(
+                &file.path,
+                format!("`{text}` refers to a checkout"),
+            ));
+        }
+    }
+    findings
+}
+
 /// Requires that a link leads to an existing file, and that its anchor names a heading of that file.
 pub(super) fn link(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -90,6 +113,14 @@ pub(super) fn resolve(file: &Source, target: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_page_for_a_registry_has_no_relative_link_and_no_path_of_a_checkout() {
+        let text = "[a](a.md) [b](https://x.y/b) `pip install ./python`\n";
+        for (path, count) in [("a/pypi.md", 2), ("a/crates-io.md", 2), ("a/README.md", 0)] {
+            assert_eq!(registry_page(&Tree::of(&[(path, text)])).len(), count, "{path}");
+        }
+    }
 
     #[test]
     fn dead_links_are_found() {
