@@ -70,7 +70,7 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
                             generated input for each parser, for a minute of processor time or M
   release [--program NEW] [--previous OLD] [--dist DIR] [--skip PART,...] [--only PART,...]
                             all checks for which CI has no time: docs/internals/releasing.md
-  packages                  builds the packaged crates outside the checkout
+  packages [--no-build]     packs the crates into target/package, and builds them outside the checkout
   dist [--platforms NAME,... | --program PATH] [--wheels DIR]
                             the archives, Debian packages and wheels of a release, in target/dist; or only
                             the wheels, in DIR. Linux builds x86_64-linux and aarch64-linux, and macOS
@@ -135,7 +135,7 @@ fn run(mut args: Args) -> Result<(), Failure> {
         "systems" => args.finish().and_then(|()| systems::run()),
         "api" => api::run(args, &ci::ALL),
         "release" => release::run(args),
-        "packages" => args.finish().and_then(|()| packages::build_outside()),
+        "packages" => packages::run(args),
         "dist" => dist::run(args),
         "publish" => publish::run(args),
         "sim" => sim::run(args),

@@ -1,14 +1,21 @@
 //! The packages for a registry: what each must have, and a build from their archives alone. Nothing is published.
 
+pub(crate) mod source;
+
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde::Deserialize;
+use serde_json::Value;
 
+use crate::args::Args;
 use crate::{Failure, shell};
 
 const LICENCES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
+/// The text that crates.io shows for a crate.
+const PAGE: &str = "crates-io.md";
 /// What the first program in the README prints on its first two runs. The second shows that its data survives.
 const README_OUTPUTS: [&str; 2] = ["run 1", "run 2"];
 
@@ -22,6 +29,10 @@ struct Package {
     name: String,
     version: String,
     description: Option<String>,
+    readme: Option<String>,
+    repository: Option<String>,
+    features: BTreeMap<String, Vec<String>>,
+    metadata: Value,
     /// The permitted registries. `None` permits all.
     publish: Option<Vec<String>>,
     manifest_path: PathBuf,
@@ -45,6 +56,17 @@ impl Package {
             .iter()
             .filter(move |used| used.path.is_some() && !is_omitted(used))
     }
+}
+
+/// The `packages` command.
+pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
+    let only_packs = args.flag("--no-build");
+    args.finish()?;
+    pack()?;
+    if only_packs {
+        return Ok(());
+    }
+    build_outside()
 }
 
 /// Returns the names of the publishable packages, each after those that it needs.
@@ -93,6 +115,16 @@ fn check(package: &Package, publishable: &[Package]) -> Vec<String> {
     if package.description.as_deref().is_none_or(str::is_empty) || publishable.iter().any(is_alike) {
         findings.push(format!("{name} needs a description of its own"));
     }
+    if package.readme.as_deref() != Some(PAGE) {
+        findings.push(format!("{name} needs `readme = \"{PAGE}\"`"));
+    }
+    if package.repository.is_none() {
+        findings.push(format!("{name} needs `repository.workspace = true`"));
+    }
+    let shows_all = package.metadata.pointer("/docs/rs/all-features") == Some(&Value::Bool(true));
+    if !package.features.is_empty() && !shows_all {
+        findings.push(format!("{name} needs `metadata.docs.rs.all-features = true`"));
+    }
     for licence in LICENCES {
         if read(&package.manifest_path.with_file_name(licence)) != read(&shell::root().join(licence)) {
             findings.push(format!("{name} needs a symbolic link to {licence}"));
@@ -108,7 +140,10 @@ fn check(package: &Package, publishable: &[Package]) -> Vec<String> {
 
 /// Makes the archives in `target/package`, without compiling them.
 pub(crate) fn pack() -> Result<(), Failure> {
+    let source = source::copy()?;
     let mut command = shell::cargo(&["package", "--locked", "--no-verify", "--allow-dirty", "--quiet"]);
+    command.current_dir(source.path());
+    command.env("CARGO_TARGET_DIR", shell::root().join(shell::target()));
     for package in publishable()? {
         command.args(["--package", &package.name]);
     }
@@ -117,8 +152,7 @@ pub(crate) fn pack() -> Result<(), Failure> {
 
 /// Builds all archives outside the checkout, and so without its other files and its settings for Cargo.
 /// Cargo's own verification would compile the lower crates again for each set of features.
-pub(crate) fn build_outside() -> Result<(), Failure> {
-    pack()?;
+fn build_outside() -> Result<(), Failure> {
     let outside = std::env::temp_dir().join(format!("concord-packages-{}", std::process::id()));
     fs::create_dir(&outside).map_err(|error| format!("{}: {error}", outside.display()))?;
     let outcome = unpack(&outside).and_then(|()| build_and_run(&outside));
@@ -201,6 +235,10 @@ mod tests {
             name: name.into(),
             version: "1.0.0".into(),
             description: Some("A store".into()),
+            readme: Some(PAGE.into()),
+            repository: Some(String::new()),
+            features: BTreeMap::new(),
+            metadata: Value::Null,
             publish: None,
             manifest_path: shell::root().join("crates/concord-kv/Cargo.toml"),
             dependencies: Vec::new(),
@@ -215,6 +253,17 @@ mod tests {
         one.description = None;
         one.manifest_path = shell::root().join("xtask/Cargo.toml");
         assert_eq!(check(&one, &[]).len(), 3);
+    }
+
+    #[test]
+    fn a_package_needs_its_own_page_the_repository_and_all_features_in_its_reference() {
+        let mut one = package("a");
+        one.readme = Some("../../README.md".into());
+        one.repository = None;
+        one.features.insert("remote".into(), Vec::new());
+        assert_eq!(check(&one, &[]).len(), 3);
+        one.metadata = serde_json::json!({"docs": {"rs": {"all-features": true}}});
+        assert_eq!(check(&one, &[]).len(), 2);
     }
 
     #[test]

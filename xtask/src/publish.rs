@@ -16,7 +16,7 @@ use std::process::Command;
 
 use self::image::Image;
 use crate::args::Args;
-use crate::{Failure, dist, packages, shell};
+use crate::{Failure, dist, shell};
 
 /// Runs a command that reaches a registry, and returns what it printed. Tests put a fake in its stead.
 type Remote<'a> = &'a mut dyn FnMut(&mut Command) -> Result<String, Failure>;
@@ -56,11 +56,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         "check" => release().map(drop),
         "pack-image" => image::pack(&files, &images),
         "collect" => chart::pack(image()?, &files).and_then(|()| assets::seal(&files)),
-        "crates" => crates::publish(
-            release().and_then(|_| packages::in_order())?,
-            remote,
-            &mut crates::wait,
-        ),
+        "crates" => release().and_then(|_| crates::publish_all(remote)),
         "image" => release().and_then(|_| image::publish(image()?, &images, remote)),
         "chart" => release().and_then(|_| chart::publish(image()?, &files, remote)),
         "github" => github::publish(&release()?, &files, remote),

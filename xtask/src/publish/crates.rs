@@ -3,13 +3,22 @@
 use std::time::Duration;
 
 use super::Remote;
-use crate::{Failure, shell};
+use crate::{Failure, packages, shell};
 
 /// After the first five new crates, crates.io accepts one every ten minutes.
 const PAUSE: Duration = Duration::from_secs(10 * 60);
 const PAUSES_PER_CRATE_MAX: usize = 3;
 
-pub(super) fn wait() {
+pub(super) fn publish_all(remote: Remote) -> Result<(), Failure> {
+    let source = packages::source::copy_committed()?;
+    publish(
+        packages::in_order()?,
+        &mut |cargo| remote(cargo.current_dir(source.path())),
+        &mut wait,
+    )
+}
+
+fn wait() {
     shell::say(&format!(
         "the registry limits the rate: waiting for {} s",
         PAUSE.as_secs()
@@ -19,7 +28,7 @@ pub(super) fn wait() {
 }
 
 /// Publishes the crates in this order. Cargo returns when the index has a crate, so the next one finds it.
-pub(super) fn publish(names: Vec<String>, remote: Remote, wait: &mut dyn FnMut()) -> Result<(), Failure> {
+fn publish(names: Vec<String>, remote: Remote, wait: &mut dyn FnMut()) -> Result<(), Failure> {
     for name in names {
         // `cargo xtask packages` has built the same archives.
         let mut cargo = shell::cargo(&["publish", "--locked", "--no-verify", "--package", &name]);
