@@ -75,6 +75,9 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
                             the archives, Debian packages and wheels of a release, in target/dist; or only
                             the wheels, in DIR. Linux builds x86_64-linux and aarch64-linux, and macOS
                             aarch64-macos. It uses XTASK_SYSTEMS_TOOLCHAIN as `systems` does
+  publish prepare --repository URL [--keep-pages]
+                            before the first release: writes the address into the manifests, and makes the
+                            pages install from the registries
   publish STEP [--tag TAG] [--image REGISTRY/NAME]
                             a step of the release workflow: check, pack-image and collect upload nothing,
                             unlike crates, image, chart and github

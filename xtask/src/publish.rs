@@ -1,7 +1,9 @@
 //! `publish`: the steps of the release workflow. `docs/internals/releasing.md` has their order.
 //!
-//! Each step that uploads checks the tag first, and skips what an earlier attempt has published. The caller logs in to the
-//! registries. PyPI and the site have no step here, because the actions of their hosts upload them.
+//! Each step that uploads first checks the tag and the address of the repository. It skips what an earlier attempt has
+//! published. The caller logs in to the registries.
+//!
+//! PyPI and the site have no step here, because the actions of their hosts upload them.
 
 mod assets;
 mod chart;
@@ -10,6 +12,8 @@ mod crates;
 mod fake;
 mod github;
 mod image;
+mod pages;
+mod repository;
 mod version;
 
 use std::process::Command;
@@ -33,9 +37,12 @@ const STEPS: [&str; 7] = [
 
 /// The `publish` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
+    if args.subcommand(&["prepare"]).is_some() {
+        return prepare(args);
+    }
     let step = args
         .subcommand(&STEPS)
-        .ok_or_else(|| format!("name one of the steps {}", STEPS.join(", ")))?;
+        .ok_or_else(|| format!("name one of the steps prepare, {}", STEPS.join(", ")))?;
     let tag: Option<String> = args.value("--tag")?;
     let image: Option<Image> = args.value("--image")?;
     args.finish()?;
@@ -45,10 +52,9 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
             .ok_or_else(|| format!("`{step}` needs --image REGISTRY/NAME"))
     };
     let release = || {
-        version::check(
-            tag.as_deref().ok_or_else(|| format!("`{step}` needs --tag"))?,
-            &shell::root(),
-        )
+        let tag = tag.as_deref().ok_or_else(|| format!("`{step}` needs --tag"))?;
+        let release = version::check(tag, &shell::root())?;
+        repository::check(&shell::root()).map(|()| release)
     };
     let (files, images) = (dist::directory(), dist::directory().with_file_name("images"));
     let remote = &mut shell::output_shown;
@@ -62,6 +68,22 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         "github" => github::publish(&release()?, &files, remote),
         other => unreachable!("the step {other} has no code"),
     }
+}
+
+/// The step of the owner before the first release. It changes only the checkout.
+fn prepare(mut args: Args) -> Result<(), Failure> {
+    let address: Option<String> = args.value("--repository")?;
+    let keeps_pages = args.flag("--keep-pages");
+    args.finish()?;
+    repository::set(
+        &shell::root(),
+        &address.ok_or("`prepare` needs --repository URL")?,
+    )?;
+    if !keeps_pages {
+        pages::switch(&shell::root())?;
+    }
+    shell::say("Review the changes with `git diff`, and commit them.");
+    Ok(())
 }
 
 #[cfg(test)]
@@ -101,6 +123,15 @@ mod tests {
             run(Args::of(&["all"]))
                 .unwrap_err()
                 .contains("name one of the steps")
+        );
+    }
+
+    #[test]
+    fn the_right_tag_passes_only_with_the_address_of_the_repository() {
+        let tag = format!("v{}", crate::VERSION);
+        assert_eq!(
+            run(Args::of(&["check", "--tag", &tag])),
+            repository::check(&shell::root())
         );
     }
 
