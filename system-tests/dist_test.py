@@ -90,7 +90,7 @@ def download(python: Word, machine: str, to: Path, *requirements: Word) -> None:
 
 
 def files(dist: Path, work: Path) -> None:
-    """auditwheel agrees with each tag, and the three files of a platform have the same program."""
+    """auditwheel agrees with each tag, and the three files of a platform have the same program and licences."""
     lines = (ROOT / "python/requirements-dist.txt").read_text().splitlines()
     run(sys.executable, "-m", "venv", work / "tools")
     run(work / "tools/bin/python", *PIP, "install", *(line for line in lines if line.startswith("auditwheel")))
@@ -114,6 +114,11 @@ def files(dist: Path, work: Path) -> None:
                 assert archive.getmember(f"{name}/{page}").isfile(), page
                 assert (work / debian / "usr/share/doc/concord" / page).is_file(), page
             assert digest(zipped.read(f"concord_server-{VERSION}.data/scripts/concord")) == program
+            for licence in ("LICENSE-APACHE", "LICENSE-MIT", "LICENSE-THIRD-PARTY"):
+                text = (ROOT / licence).read_bytes()
+                assert archive.extractfile(f"{name}/{licence}").read() == text, licence
+                assert zipped.read(f"concord_server-{VERSION}.dist-info/licenses/{licence}") == text, licence
+                assert text in (work / debian / "usr/share/doc/concord/copyright").read_bytes(), licence
         print(f"{machine}: {tag}, with one program in the wheel, the archive and the Debian package")
 
 

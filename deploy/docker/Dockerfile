@@ -20,6 +20,7 @@ RUN apt-get update \
 RUN useradd --system --uid 10001 --home-dir /data --shell /usr/sbin/nologin concord \
     && install -d -o concord -g concord -m 0700 /data
 COPY --from=build /src/target/release/concord /usr/local/bin/concord
+COPY --from=build /src/LICENSE-* /usr/share/doc/concord/
 USER 10001:10001
 ENV CONCORD_DATA_DIR=/data \
     CONCORD_HTTP_LISTEN=0.0.0.0:4000

@@ -16,7 +16,7 @@ mod rules;
 use graph::Graph;
 
 use crate::tidy::source::Tree;
-use crate::{Failure, packages, shell};
+use crate::{Failure, notices, packages, shell};
 
 /// The most crates that a program compiles for `concord-kv`: see `docs/adr/0056-embedded-footprint.md`.
 const EMBEDDED_CRATES_MAX: usize = 147;
@@ -26,6 +26,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     let graph = Graph::load(&[])?;
     let mut findings = rules::findings(&graph);
     findings.extend(licence::findings(&graph));
+    findings.extend(notices::findings()?);
     findings.extend(trees()?);
     findings.extend(packages::findings()?);
     findings.extend(one_build::findings()?);

@@ -1,8 +1,8 @@
 //! Developer commands: `cargo xtask COMMAND`, one file a command.
 //!
 //! Depends on no Concord crate, so that it still builds when one of them does not.
-//! Every command prints the command lines that it runs; only `golden --update` and `api --release`
-//! write to the tree.
+//! Every command prints the command lines that it runs; only `golden --update`, `api --release`,
+//! `notices` and `publish prepare` write to the tree.
 
 mod api;
 mod args;
@@ -18,6 +18,7 @@ mod dist;
 mod files;
 mod fuzz;
 mod golden;
+mod notices;
 mod packages;
 mod publish;
 mod python;
@@ -57,6 +58,7 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   check [CRATE]             the fast half: tidy, deps, fmt, ruff, clippy
   tidy                      style rules that the compiler cannot check
   deps                      rules for dependencies, layers, licences and sources
+  notices                   renews LICENSE-THIRD-PARTY, the licences of what the program links
   systems                   compiles for Windows, macOS and ARM64 Linux, with the toolchain in the
                             directory XTASK_SYSTEMS_TOOLCHAIN if that is set
   api [--release | --complete]
@@ -134,6 +136,7 @@ fn run(mut args: Args) -> Result<(), Failure> {
         "check" => check::run(args),
         "tidy" => args.finish().and_then(|()| tidy::run()),
         "deps" => args.finish().and_then(|()| deps::run()),
+        "notices" => args.finish().and_then(|()| notices::run()),
         "site" => site::run(args),
         "systems" => args.finish().and_then(|()| systems::run()),
         "api" => api::run(args, &ci::ALL),

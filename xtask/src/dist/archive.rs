@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::{Failure, files, shell};
+use crate::{Failure, files, notices, shell};
 
 const SHELLS: [(&str, &str); 3] = [
     ("bash", "concord.bash"),
@@ -13,12 +13,13 @@ const SHELLS: [(&str, &str); 3] = [
 ];
 
 /// Files of the repository, with their paths in the archive.
-const FILES: [(&str, &str); 9] = [
+const FILES: [(&str, &str); 10] = [
     ("README.md", "README.md"),
     ("CHANGELOG.md", "CHANGELOG.md"),
     ("docs/operations/upgrade.md", "UPGRADE.md"),
     ("LICENSE-MIT", "LICENSE-MIT"),
     ("LICENSE-APACHE", "LICENSE-APACHE"),
+    (notices::FILE, notices::FILE),
     ("deploy/systemd/concord.service", "systemd/concord.service"),
     (
         "deploy/systemd/concord-serve.service",

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::archive;
 use crate::files::{self, Staging, copy, read, write};
-use crate::{Failure, VERSION, shell};
+use crate::{Failure, VERSION, notices, shell};
 
 /// Files of the archive, with their paths in the package.
 const FILES: [(&str, &str); 4] = [
@@ -72,6 +72,7 @@ fn stage(staged: &Path, root: &Path) -> Result<(), Failure> {
     let licences = [
         read(&staged.join("LICENSE-MIT"))?,
         read(&staged.join("LICENSE-APACHE"))?,
+        read(&staged.join(notices::FILE))?,
     ];
     write(&documents.join("copyright"), &licences.join("\n"))?;
     // `concord-serve.service` is only an example, because it names the user and the directory of an application.

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use super::Remote;
 use crate::dist::{self, Platform};
 use crate::files::{self, Staging};
-use crate::{Failure, VERSION, shell};
+use crate::{Failure, VERSION, notices, shell};
 
 /// Where the stage `build` of the Dockerfile leaves the program.
 const BUILT: &str = "src/target/release";
@@ -67,6 +67,9 @@ pub(super) fn pack(files: &Path, images: &Path) -> Result<(), Failure> {
         &contents.join("bin/concord"),
         &context.join(BUILT).join("concord"),
     )?;
+    for licence in ["LICENSE-APACHE", "LICENSE-MIT", notices::FILE] {
+        files::copy(&contents.join(licence), &context.join("src").join(licence))?;
+    }
 
     let local = local_name(machine);
     let dockerfile = files::read(&shell::root().join("deploy/docker/Dockerfile"))?;
@@ -197,5 +200,6 @@ mod tests {
         let copy = format!("COPY --from=build /{BUILT}/concord ");
         let dockerfile = without_compiler(include_str!("../../../deploy/docker/Dockerfile")).unwrap();
         assert!(dockerfile.contains(&copy) && !dockerfile.contains("cargo build"));
+        assert!(dockerfile.contains("COPY --from=build /src/LICENSE-* "));
     }
 }
