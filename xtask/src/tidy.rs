@@ -43,7 +43,7 @@ const RULES: [Rule; 26] = [
     ("one build", documents::bare_package),
     ("link", links::link),
     ("index", links::index),
-    ("registry-page", links::registry_page),
+    ("registry page", links::registry_page),
     ("path", paths::in_documents),
     ("page", paths::pages_in_sources),
     ("figure", documents::figure),

@@ -101,7 +101,12 @@ pub(super) const PARTS: &[Part] = &[
     part("simulation", "xtask sim", ""),
     part("traces", "xtask sim --traces", ""),
     part("planted-bugs", "xtask sim --mutants", ""),
-    part("packages", "xtask packages", "tar"),
+    part("packages", "xtask packages", "git tar"),
+    part(
+        "install",
+        "system-tests/install_test.py NEW --dev",
+        "python3 git unshare ip",
+    ),
     part(
         "etcd-rust",
         "cargo test --quiet --no-fail-fast --manifest-path system-tests/clients/rust/Cargo.toml",
