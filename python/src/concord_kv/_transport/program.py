@@ -18,7 +18,7 @@ _OUTPUT_BYTES_MAX = 16 << 10
 # For a command that is killed itself. It repeats the start of a killed server.
 _STARTS_MAX = 3
 _POLL_SECONDS = 0.01
-_REMEDY = "install the wheel of crates/concord-server from the same release as this package"
+_REMEDY = "install the program of this release with `pip install 'concord-kv[server]'`"
 _REMEDY_IF_MISSING = f"{_REMEDY}, or run `cargo build` in a checkout and add its target/debug to PATH"
 
 
