@@ -104,6 +104,8 @@ def files(dist: Path, work: Path) -> None:
 
         run("dpkg-deb", "--extract", package, work / debian)
         program = digest((work / debian / "usr/bin/concord").read_bytes())
+        # The linker has taken the build of mimalloc from concord-allocator.
+        assert b"no_large_pages" in (work / debian / "usr/bin/concord").read_bytes()
         assert (work / debian / "usr/share/man/man1/concord.1").is_file()
         for unit in ("lib/systemd/system/concord.service", "usr/share/doc/concord/concord-serve.service"):
             assert "\nExecStart=/usr/bin/concord " in (work / debian / unit).read_text(), unit

@@ -208,8 +208,7 @@ fn first_program(page: &str) -> Option<&str> {
 fn build_and_run(outside: &Path) -> Result<(), Failure> {
     let target = outside.join("target");
     let mut build = shell::cargo(&["build", "--workspace", "--quiet"]);
-    // `cargo xtask` has taken CFLAGS from the settings of the checkout.
-    build.env_remove("CFLAGS").env("CARGO_TARGET_DIR", &target);
+    build.env("CARGO_TARGET_DIR", &target);
     shell::run(build.current_dir(outside))?;
     for expected in README_OUTPUTS {
         let printed = shell::output(Command::new(target.join("debug/readme")).current_dir(outside))?;

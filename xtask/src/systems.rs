@@ -16,7 +16,7 @@ const TARGETS: [&str; 3] = ["x86_64-pc-windows-msvc", MACOS, "aarch64-unknown-li
 const TESTED_ON_MACOS: &str = "concord-raft";
 
 /// The packages whose build scripts compile C.
-const WITH_C: [&str; 3] = ["libmimalloc-sys", "ring", "zstd-sys"];
+const WITH_C: [&str; 4] = ["concord-allocator", "libmimalloc-sys", "ring", "zstd-sys"];
 
 /// Checks every target. Fails at once if the toolchain lacks one.
 pub(crate) fn run() -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use futures::future::join_all;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: concord_allocator::MiMalloc = concord_allocator::MiMalloc;
 
 const ROWS: usize = 10;
 

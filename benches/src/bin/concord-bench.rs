@@ -32,7 +32,7 @@ use concord_benches::past::{PastOptions, past};
 
 /// As in the server's binary: the embedded driver is measured with what Concord ships with.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: concord_allocator::MiMalloc = concord_allocator::MiMalloc;
 
 fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().collect();

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 /// Set in the binary only, because a library must leave this choice to the embedding program.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: concord_allocator::MiMalloc = concord_allocator::MiMalloc;
 
 fn main() -> ExitCode {
     concord_server::cli::fit_allocator();

@@ -3,7 +3,8 @@
 use super::graph::{Dependency, Graph, Package};
 
 /// The workspace crates, and on which of them each may depend. All other dependencies are rejected.
-const OURS: [(&str, &[&str]); 28] = [
+const OURS: [(&str, &[&str]); 29] = [
+    ("concord-allocator", &[]),
     ("concord-dns", &[]),
     ("concord-input", &[]),
     ("concord-tls", &["concord-core", "concord-input"]),
@@ -117,6 +118,7 @@ const OURS: [(&str, &[&str]); 28] = [
     (
         "concord-server",
         &[
+            "concord-allocator",
             "concord-input",
             "concord-core",
             "concord-auth",
@@ -134,6 +136,7 @@ const OURS: [(&str, &[&str]); 28] = [
     (
         "concord-benches",
         &[
+            "concord-allocator",
             "concord-criterion",
             "concord-launch",
             "concord-core",
@@ -154,7 +157,7 @@ const OURS: [(&str, &[&str]); 28] = [
     // Not the server, which would double the build of `cargo bench`.
     (
         "concord-criterion",
-        &["concord-core", "concord-raft", "concord-kv"],
+        &["concord-allocator", "concord-core", "concord-raft", "concord-kv"],
     ),
     ("concord-checks", &["concord-core"]),
     ("concord-launch", &[]),
@@ -171,6 +174,7 @@ const OURS: [(&str, &[&str]); 28] = [
     (
         "concord-sim",
         &[
+            "concord-allocator",
             "concord-api",
             "concord-checks",
             "concord-core",
@@ -328,7 +332,7 @@ const RESTRICTED: [(&str, &[&str]); 30] = [
     ("rpassword", &["concord-cli"]),
     ("hdrhistogram", &["concord-cli", "concord-benches"]),
     ("tracing-subscriber", &["concord-server", "concord-benches"]),
-    ("mimalloc", &["concord-server", "concord-benches"]),
+    ("mimalloc", &["concord-allocator"]),
     ("object_store", &["concord-node"]),
     ("prometheus-client", &["concord-node", "concord-etcd"]),
     ("prost", &["concord-etcd", "concord-benches"]),

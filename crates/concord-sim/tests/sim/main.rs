@@ -48,4 +48,4 @@ mod tests;
 
 /// The allocator of the program `concord`. That of the system takes a tenth of the time of a run.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: concord_allocator::MiMalloc = concord_allocator::MiMalloc;
