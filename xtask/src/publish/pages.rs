@@ -1,12 +1,13 @@
 //! Switches the pages of the repository from an installation out of the checkout to one by name.
 //!
 //! The list of changes resembles a diff. `@ PATH` begins a change, `-` marks its old lines, and `+` its new ones. The old
-//! text can begin and end inside a line, so most edits of a page do not concern the list.
+//! text can begin and end inside a line, so most edits of a page do not concern the list. In a new text, `VERSION`
+//! stands for the version.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::{Failure, files};
+use crate::{Failure, VERSION, files};
 
 const CHANGES: &str = "xtask/src/publish/pages.txt";
 
@@ -30,7 +31,8 @@ fn switched(root: &Path) -> Result<BTreeMap<String, String>, Failure> {
         if text.matches(&old).count() != 1 {
             return Err(format!("{CHANGES} expects this text once in {path}: {old}"));
         }
-        pages.insert(path.to_owned(), text.replace(&old, &marked(change, '+')));
+        let new = marked(change, '+').replace("VERSION", VERSION);
+        pages.insert(path.to_owned(), text.replace(&old, &new));
     }
     Ok(pages)
 }
@@ -62,6 +64,9 @@ mod tests {
             let text = pages
                 .remove(path)
                 .unwrap_or_else(|| files::read(&root.join(path)).unwrap());
+            for rest in text.split("concord-kv = { version = \"").skip(1) {
+                assert!(rest.starts_with(VERSION), "{path} must name version {VERSION}");
+            }
             for old in [
                 " ./python",
                 "./python[",
