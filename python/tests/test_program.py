@@ -113,8 +113,9 @@ def test_a_file_is_no_directory(db, directory):
 def test_a_missing_program_names_the_remedy(db, tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(concord_kv.OpenError, match="nor on PATH: install.*`cargo build`.*target/debug to PATH"):
+    with pytest.raises(concord_kv.OpenError, match="nor on PATH: install.*`cargo build`.*target/debug to PATH") as caught:
         db.get("key")
+    assert "`pip install 'concord-kv[server]'`" in str(caught.value)
 
 
 def test_the_program_beside_the_interpreter_comes_first_and_can_be_too_old(db, tmp_path, monkeypatch):
@@ -247,6 +248,7 @@ def test_a_script_ends_only_after_the_backup_that_is_due(script, directory):
     assert len(list(directory.glob("backups/*.backup"))) == 1
 
 
+@pytest.mark.skipif(not psutil.LINUX, reason="only on Linux does the program follow a limit of its memory")
 def test_a_client_with_more_memory_replaces_a_small_server(db, script, directory):
     script('db.put("key", 1)').result()
     subprocess.run(["concord", "serve", directory, "--stop"], check=True)

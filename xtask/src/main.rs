@@ -1,8 +1,8 @@
 //! Developer commands: `cargo xtask COMMAND`, one file a command.
 //!
 //! Depends on no Concord crate, so that it still builds when one of them does not.
-//! Every command prints the command lines that it runs; only `golden --update` and `api --release`
-//! write to the tree.
+//! Every command prints the command lines that it runs; only `golden --update`, `api --release`,
+//! `notices` and `publish prepare` write to the tree.
 
 mod api;
 mod args;
@@ -18,6 +18,7 @@ mod dist;
 mod files;
 mod fuzz;
 mod golden;
+mod notices;
 mod packages;
 mod publish;
 mod python;
@@ -57,6 +58,7 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   check [CRATE]             the fast half: tidy, deps, fmt, ruff, clippy
   tidy                      style rules that the compiler cannot check
   deps                      rules for dependencies, layers, licences and sources
+  notices                   renews LICENSE-THIRD-PARTY, the licences of what the program links
   systems                   compiles for Windows, macOS and ARM64 Linux, with the toolchain in the
                             directory XTASK_SYSTEMS_TOOLCHAIN if that is set
   api [--release | --complete]
@@ -70,11 +72,14 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
                             generated input for each parser, for a minute of processor time or M
   release [--program NEW] [--previous OLD] [--dist DIR] [--skip PART,...] [--only PART,...]
                             all checks for which CI has no time: docs/internals/releasing.md
-  packages                  builds the packaged crates outside the checkout
+  packages [--no-build]     packs the crates into target/package, and builds them outside the checkout
   dist [--platforms NAME,... | --program PATH] [--wheels DIR]
                             the archives, Debian packages and wheels of a release, in target/dist; or only
                             the wheels, in DIR. Linux builds x86_64-linux and aarch64-linux, and macOS
                             aarch64-macos. It uses XTASK_SYSTEMS_TOOLCHAIN as `systems` does
+  publish prepare --repository URL [--keep-pages]
+                            before the first release: writes the address into the manifests, and makes the
+                            pages install from the registries
   publish STEP [--tag TAG] [--image REGISTRY/NAME]
                             a step of the release workflow: check, pack-image and collect upload nothing,
                             unlike crates, image, chart and github
@@ -131,11 +136,12 @@ fn run(mut args: Args) -> Result<(), Failure> {
         "check" => check::run(args),
         "tidy" => args.finish().and_then(|()| tidy::run()),
         "deps" => args.finish().and_then(|()| deps::run()),
+        "notices" => args.finish().and_then(|()| notices::run()),
         "site" => site::run(args),
         "systems" => args.finish().and_then(|()| systems::run()),
         "api" => api::run(args, &ci::ALL),
         "release" => release::run(args),
-        "packages" => args.finish().and_then(|()| packages::build_outside()),
+        "packages" => packages::run(args),
         "dist" => dist::run(args),
         "publish" => publish::run(args),
         "sim" => sim::run(args),

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use super::Remote;
 use crate::dist::{self, Platform};
 use crate::files::{self, Staging};
-use crate::{Failure, VERSION, shell};
+use crate::{Failure, VERSION, notices, shell};
 
 /// Where the stage `build` of the Dockerfile leaves the program.
 const BUILT: &str = "src/target/release";
@@ -67,6 +67,9 @@ pub(super) fn pack(files: &Path, images: &Path) -> Result<(), Failure> {
         &contents.join("bin/concord"),
         &context.join(BUILT).join("concord"),
     )?;
+    for licence in ["LICENSE-APACHE", "LICENSE-MIT", notices::FILE] {
+        files::copy(&contents.join(licence), &context.join("src").join(licence))?;
+    }
 
     let local = local_name(machine);
     let dockerfile = files::read(&shell::root().join("deploy/docker/Dockerfile"))?;
@@ -91,22 +94,26 @@ fn without_compiler(dockerfile: &str) -> Result<String, Failure> {
     Ok(format!("FROM scratch AS build\nCOPY . /\nFROM {last}"))
 }
 
-/// Pushes the saved images, and then the tag of the version.
+/// Pushes the saved images, and then the tags that name both.
 pub(super) fn publish(Image(name): &Image, images: &Path, remote: Remote) -> Result<(), Failure> {
     let tagged = format!("{name}:{VERSION}");
     if is_published(remote(&mut docker(&["buildx", "imagetools", "inspect", &tagged])))? {
         shell::say(&format!("{tagged} is already published"));
         return Ok(());
     }
-    let mut combine = docker(&["buildx", "imagetools", "create", "--tag", &tagged]);
+    let mut singles = Vec::new();
     for machine in Platform::ALL.into_iter().filter_map(Platform::debian_machine) {
         let single = format!("{tagged}-{machine}");
         remote(docker(&["load", "--input"]).arg(saved(images, machine)))?;
         remote(&mut docker(&["tag", &local_name(machine), &single]))?;
         remote(&mut docker(&["push", &single]))?;
-        combine.arg(single);
+        singles.push(single);
     }
-    remote(&mut combine).map(drop)
+    // The version comes last, because a second attempt does nothing if that tag exists.
+    for tag in [format!("{name}:latest"), tagged] {
+        remote(docker(&["buildx", "imagetools", "create", "--tag", &tag]).args(&singles))?;
+    }
+    Ok(())
 }
 
 fn local_name(machine: &str) -> String {
@@ -140,7 +147,8 @@ mod tests {
                     [_, _, "inspect", tag] if !has(tag) => return Err(format!("ERROR: {tag}: not found")),
                     ["push", tag] => tags.push(tag.into()),
                     [_, _, "create", "--tag", tag, one, other] => {
-                        assert!(!has(tag) && has(one) && has(other) && one != other);
+                        assert!(!has(tag) || tag.ends_with(":latest"));
+                        assert!(has(one) && has(other) && one != other);
                         tags.push(tag.into());
                     }
                     _ => {}
@@ -153,11 +161,12 @@ mod tests {
     #[test]
     fn the_version_gets_its_tag_once_and_only_with_both_architectures() {
         let version = format!("registry.invalid/a:{VERSION}");
-        for calls in 0..8 {
+        for calls in 0..9 {
             let mut tags = Vec::new();
             assert!(attempt(&mut tags, calls).is_err() && !tags.contains(&version));
             attempt(&mut tags, usize::MAX).unwrap();
             assert!(tags.contains(&version));
+            assert!(tags.contains(&"registry.invalid/a:latest".to_owned()));
             attempt(&mut tags, 1).unwrap();
         }
     }
@@ -191,5 +200,6 @@ mod tests {
         let copy = format!("COPY --from=build /{BUILT}/concord ");
         let dockerfile = without_compiler(include_str!("../../../deploy/docker/Dockerfile")).unwrap();
         assert!(dockerfile.contains(&copy) && !dockerfile.contains("cargo build"));
+        assert!(dockerfile.contains("COPY --from=build /src/LICENSE-* "));
     }
 }
