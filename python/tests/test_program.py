@@ -113,9 +113,9 @@ def test_a_file_is_no_directory(db, directory):
 def test_a_missing_program_names_the_remedy(db, tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(concord_kv.OpenError, match="nor on PATH: install.*`cargo build`.*target/debug to PATH") as caught:
+    remedies = r"`pip install 'concord-kv\[server\]'`.*`cargo build`.*target/debug to PATH"
+    with pytest.raises(concord_kv.OpenError, match=f"nor on PATH: install.*{remedies}"):
         db.get("key")
-    assert "`pip install 'concord-kv[server]'`" in str(caught.value)
 
 
 def test_the_program_beside_the_interpreter_comes_first_and_can_be_too_old(db, tmp_path, monkeypatch):
