@@ -381,14 +381,22 @@ async fn progress_is_reported_while_there_are_no_events() {
     let mut revisions = vec![watcher.position().revision()];
     for _ in 0..3 {
         let written = db.put("busy", "x").await.unwrap().revision;
-        let batch = watcher.next().await.unwrap().unwrap();
-        assert!(batch.is_progress());
-        assert!(batch.revision >= written, "{} of {written}", batch.revision);
-        revisions.push(batch.revision);
+        // After a slow put, a report is due before the hub has seen that write.
+        while revisions.last() < Some(&written) {
+            let batch = watcher.next().await.unwrap().unwrap();
+            assert!(batch.is_progress());
+            revisions.push(batch.revision);
+            assert!(revisions.len() < 100, "{revisions:?} do not reach {written}");
+        }
     }
     assert!(revisions.is_sorted());
     let word = db.put("quiet", "word").await.unwrap().revision;
-    assert_eq!(watcher.next().await.unwrap().unwrap().revision, word);
+    let mut batch = watcher.next().await.unwrap().unwrap();
+    while batch.is_progress() {
+        assert!(batch.revision < word);
+        batch = watcher.next().await.unwrap().unwrap();
+    }
+    assert_eq!(batch.revision, word);
     // Dropping a wait in the middle loses nothing.
     for _ in 0..3 {
         let _ = futures::poll!(Box::pin(watcher.next()));
