@@ -17,7 +17,7 @@ use crate::workload::{Outcome, Row, Store, gets, puts, shuffled_rows, together};
 pub(crate) const WORKER: &str = "worker";
 const PROCESSES: usize = 8;
 /// The name of each measurement, its command, and the processes that take part.
-const OPERATIONS: [(&str, &str, std::ops::Range<usize>); 6] = [
+const OPERATIONS: [(&str, &str, std::ops::Range<usize>); 7] = [
     ("first get, 1 caller in the third process", "first 1", 2..3),
     (
         "repeated get (hits), 1 caller in the second process",
@@ -29,6 +29,7 @@ const OPERATIONS: [(&str, &str, std::ops::Range<usize>); 6] = [
         "rewrite 1",
         1..2,
     ),
+    ("put, 8 processes with 2 callers each", "put 2", 0..PROCESSES),
     ("put, 8 processes with 8 callers each", "put 8", 0..PROCESSES),
     (
         "update of one row, 8 processes with 1 caller each",
