@@ -32,6 +32,7 @@ impl FineTimer {
             self.finish_sleep().await;
             // The clock of the runtime may be paused, so the thread uses that of the system.
             let end = std::time::Instant::now() + deadline.saturating_duration_since(Instant::now());
+            // tidy-allow(sleep): the deadline is the event
             let sleep = move || std::thread::sleep(end.saturating_duration_since(std::time::Instant::now()));
             self.sleep = Some(tokio::task::spawn_blocking(sleep));
             self.deadline = Some(deadline);
