@@ -22,7 +22,7 @@ async fn load(dir: &Path) {
 }
 
 async fn get_once(dir: &Path, opener: Opener) {
-    let opened = Concord::open_as(Config::at(dir).into(), opener).await;
+    let opened = Concord::open_as(Config::at(dir), opener).await;
     let db = opened.expect("the directory has a store").db;
     assert!(
         db.get(key_of(KEYS - 1))
