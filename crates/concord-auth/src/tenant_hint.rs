@@ -32,16 +32,32 @@ pub(crate) fn hint(denied: &Denied) -> Option<String> {
             "the keys of the tenant `{tenant}` begin with `{prefix}`, and its names with `{tenant}#`"
         ));
     }
-    let key = format!("{what} `{prefix}{}`", asked.escape_debug());
+    let key = format!(
+        "{what} `{prefix}{}`",
+        without_tenant(asked, tenant).escape_debug()
+    );
     let remedy = match after_root(asked) {
         None => key,
         Some(rest) => match rest.split_once('#') {
-            Some((name, _)) => format!("the name `{tenant}#{}`", name.escape_debug()),
+            Some((name, _)) => format!(
+                "the name `{tenant}#{}`",
+                without_tenant(name, tenant).escape_debug()
+            ),
             // The key of a sequence, for example, looks like one that the caller has chosen.
-            None => format!("the name `{tenant}#{}`, or {key}", rest.escape_debug()),
+            None => format!(
+                "the name `{tenant}#{}`, or {key}",
+                without_tenant(rest, tenant).escape_debug()
+            ),
         },
     };
     Some(format!("as the tenant `{tenant}`, use {remedy}"))
+}
+
+/// Removes the tenant's id from a key or name that has it with the wrong separator.
+fn without_tenant<'a>(text: &'a str, tenant: &str) -> &'a str {
+    let rest = text.strip_prefix(tenant);
+    rest.and_then(|rest| rest.strip_prefix([':', '#', '/']))
+        .unwrap_or(text)
 }
 
 /// Returns the rest of the key of a recipe or queue, from its name on. The key can be that of another tenant.

@@ -7,6 +7,7 @@ use concord_kv::{Concord, Config, Error, ErrorKind};
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Returns a node, and a handle of its tenant `acme`.
+#[expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 async fn start() -> (Concord, Concord) {
     let db = Concord::open(Config::temporary()).await.unwrap();
     db.tenants().create("acme").await.unwrap();
@@ -29,6 +30,11 @@ async fn a_forgotten_prefix_gets_the_key_or_name_that_works() {
     let (db, acme) = start().await;
     for (error, remedy) in [
         (acme.put("mode", 1).await.err(), "use the key `acme:mode`"),
+        (acme.put("acme#mode", 1).await.err(), "use the key `acme:mode`"),
+        (
+            acme.lock("acme:deploy").try_acquire().await.err(),
+            "use the name `acme#deploy`",
+        ),
         (acme.get("a\nb").await.err(), "use the key `acme:a\\nb`"),
         (
             acme.put_many([("acme:a", 1), ("b", 2)]).await.err(),

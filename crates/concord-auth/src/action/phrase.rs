@@ -22,7 +22,7 @@ impl ReadAction {
             Self::Audit => "read the audit log",
             Self::Policy => "read tokens, roles, acls or tenants",
             Self::Usage => "read the usage of a namespace",
-            Self::Hold => "queue for a lock or a similar recipe",
+            Self::Hold => "use this lock, service or other recipe",
             Self::Whoami => "read its own identity",
         }
     }
