@@ -4,6 +4,7 @@
 //! implementation without Raft. The engine implements it with openraft.
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -134,11 +135,13 @@ pub struct Views<V> {
     current: Arc<ArcSwap<Published<V>>>,
     applied: watch::Receiver<LogIndex>,
     since: Arc<Since>,
-    wrapper: Arc<Mutex<Option<Wrapper<V>>>>,
+    wrapper: SharedWrapper<V>,
 }
 
 /// See [`Views::wrap_publications`].
 type Wrapper<V> = Box<dyn Fn(&V, &V, &dyn Fn()) + Send>;
+/// Keeps [`Views`] unwind safe. A panic cannot leave the wrapper half replaced.
+type SharedWrapper<V> = Arc<AssertUnwindSafe<Mutex<Option<Wrapper<V>>>>>;
 
 /// When the replicated clock last advanced in a published view.
 #[derive(Debug)]
@@ -236,7 +239,7 @@ pub(crate) struct Publisher<V> {
     current: Arc<ArcSwap<Published<V>>>,
     applied: watch::Sender<LogIndex>,
     since: Arc<Since>,
-    wrapper: Arc<Mutex<Option<Wrapper<V>>>>,
+    wrapper: SharedWrapper<V>,
 }
 
 impl<V> Publisher<V> {
