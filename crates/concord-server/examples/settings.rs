@@ -99,7 +99,7 @@ async fn register(
 ) -> Reply<Json<LeaseId>> {
     let registry = db.registry().ttl(Duration::from_secs(120));
     let name = format!("{tenant}#{service}");
-    // `None` asks for a new lease.
+    // `None` asks for a new lease. The second result is the revision of the write.
     let (lease, _) = registry
         .register_by(&name, &instance, Value::text(address), None)
         .await?;
@@ -140,7 +140,7 @@ async fn metrics(Caller(db): Caller) -> Reply<String> {
 }
 
 async fn ready(db: State<Concord>) -> StatusCode {
-    // A read of any key succeeds only with a quorum.
+    // A read of any key succeeds only with a quorum. Without one, it fails after five seconds.
     if db.wait_until_ready(Duration::from_secs(1)).await.is_ok() && db.get("ready").await.is_ok() {
         return StatusCode::OK;
     }
