@@ -121,6 +121,7 @@ impl<M: Machine> Entries<M> {
         match self.in_flight.len() {
             0 => 1,
             1 if self.overlap_at().is_some_and(|at| now >= at) => 1,
+            1 if self.is_overdue(now) => 1,
             1 if self.sync_time < LONG_SYNC && !self.is_slow() => SECOND_ENTRY_REQUESTS,
             limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
             _ => WELL_FILLED_REQUESTS,
@@ -145,6 +146,13 @@ impl<M: Machine> Entries<M> {
         }
         // The log is free again by then, and the first entry is on the network.
         Some(first.began + self.sync_time)
+    }
+
+    /// Returns whether the oldest entry takes far longer than its syncs explain. The next check of the deadlines notices that.
+    fn is_overdue(&self, now: Instant) -> bool {
+        let limit = self.sync_time * 2 + OVERDUE;
+        let is_late = |first: &Entry<M>| now.duration_since(first.began) > limit;
+        !self.is_slow() && self.in_flight.front().is_some_and(is_late)
     }
 
     /// Returns whether entries wait for slow disks, which may be those of the followers (ADR 138).
@@ -287,6 +295,8 @@ pub(super) fn close<M: Machine>(groups: Vec<(Origin<M>, usize)>) {
 
 /// The time of an entry, beyond two syncs, from which the network counts as far. A follower may need two syncs for an entry.
 const FAR: Duration = Duration::from_millis(4);
+/// The same for a single entry that is still in flight.
+const OVERDUE: Duration = Duration::from_millis(20);
 /// The size from which an entry is well filled.
 const LARGE_ENTRY_BYTES: usize = limits::ENTRY_BYTES_MAX / 2;
 /// The time of an entry that slow disks explain, and hardly a far network.

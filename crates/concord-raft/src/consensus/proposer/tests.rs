@@ -135,6 +135,8 @@ async fn a_second_entry_waits_for_more_requests_only_on_a_near_network() {
             entries,
             "{waiting} requests, {entry_time} ms"
         );
+        sleep(Duration::from_millis(50)).await;
+        assert_eq!(node.consensus.held(), 2, "the first entry is late");
         node.consensus.set_mode(Mode::Apply);
         node.consensus.release();
         for caller in callers {
