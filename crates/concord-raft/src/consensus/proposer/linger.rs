@@ -15,7 +15,7 @@ use tokio::time::Instant;
 /// A shorter sync takes about as long as the callers need to return. Their work then better overlaps with it.
 pub(super) const LONG_SYNC: Duration = Duration::from_micros(500);
 /// Requests linger for at most this part of a sync.
-const SYNC_PARTS: u32 = 3;
+const SYNC_PARTS: u32 = 2;
 /// The same on any disk. Callers do not need longer to return because the disk is slow.
 const LINGER_MAX: Duration = Duration::from_millis(20);
 /// The most answers after which no request lingers, because the callers have not returned.
@@ -112,9 +112,9 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_lasts_a_third_of_a_sync_up_to_a_limit() {
+    fn a_wait_lasts_half_a_sync_up_to_a_limit() {
         let now = Instant::now();
-        for (sync_time, length) in [(SYNC, SYNC / 3), (SYNC * 1_000, LINGER_MAX)] {
+        for (sync_time, length) in [(SYNC, SYNC / 2), (SYNC * 1_000, LINGER_MAX)] {
             let mut linger = Linger::default();
             linger.answered(2, 0, sync_time, now);
             assert_eq!(linger.until(), Some(now + length));
