@@ -15,7 +15,8 @@ from time import monotonic
 import concord_kv
 from concord_kv import aio
 
-KEY = "register"
+# The Rust processes of the system test can read only keys that are numbers.
+KEY = "1"
 READERS = ("parent", "child", "tasks")
 # The pause between the reads of a process, which keeps the history short.
 _PACE_SECONDS = 0.002
@@ -62,6 +63,12 @@ def _goes_on():
     return not select.select([sys.stdin], [], [], _PACE_SECONDS)[0]
 
 
+def _read_from_owner(db):
+    """It is never a hit, so it can see a write before the stamps do."""
+    record = db.record(KEY)
+    return None if record is None else record.value
+
+
 async def _read_in_tasks(log, db):
     async def read():
         while _goes_on():
@@ -80,6 +87,8 @@ def _main(directory, path, timeout):
         if reader == "tasks":
             asyncio.run(_read_in_tasks(log, aio.open(directory, timeout=float(timeout))))
         while _goes_on():
+            if reader == "parent":
+                _note(log, reader, db, monotonic(), _read_from_owner(db))
             _note(log, reader, db, monotonic(), db.get(KEY))
     if reader == "parent":
         assert [os.wait()[1] for _ in READERS[1:]] == [0, 0]

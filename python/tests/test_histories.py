@@ -12,6 +12,10 @@ from histories import KEY, READERS, Writes, stale_read
 from processes import PATIENCE, Node, kill_program, wait_for
 
 
+class StaleRead(AssertionError):
+    pass
+
+
 class Run:
     """This process writes, and three others read."""
 
@@ -60,7 +64,8 @@ def checked_run(db, directory):
         yield run
         run.wait_for_readers("called")
     assert readers.returncode == 0
-    assert stale_read(run.writes, run.reads) is None
+    if read := stale_read(run.writes, run.reads):
+        raise StaleRead(read)
 
 
 def concord(*arguments, program="concord"):

@@ -131,6 +131,7 @@ impl Programs {
         match word {
             "NEW" => self.new.get_or_init(|| cluster::build(true)).clone(),
             "OLD" => self.old.get_or_init(previous::build).clone(),
+            "OLD_CHECKOUT" => previous::source(),
             "DIST" => self.dist.get_or_init(|| self.build_dist()).clone(),
             "ETCD_DIRECTORY" => directory_of("etcd").ok_or_else(|| "the PATH has no etcd".to_owned()),
             other => Ok(other.into()),

@@ -3,8 +3,8 @@
 /// One command, which runs in the root of the checkout.
 pub(super) struct Part {
     pub(super) name: &'static str,
-    /// `NEW` and `OLD` stand for the programs of this release and the previous one, `DIST` for the directory with
-    /// the files of `dist`, and `ETCD_DIRECTORY` for the directory of `etcd`.
+    /// `NEW` and `OLD` stand for the programs of this release and the previous one, and `OLD_CHECKOUT` for the files of
+    /// the previous one. `DIST` is the directory with the files of `dist`, and `ETCD_DIRECTORY` that of `etcd`.
     pub(super) line: &'static str,
     /// The programs that must be on the `PATH`, separated by spaces.
     pub(super) tools: &'static str,
@@ -34,6 +34,11 @@ pub(super) const PARTS: &[Part] = &[
         "python-proxies",
         "system-tests/python/run NEW proxies",
         "python3 nginx haproxy",
+    ),
+    part(
+        "python-previous",
+        "system-tests/python/previous OLD_CHECKOUT NEW",
+        "python3 git tar",
     ),
     part(
         "celery-suites",
@@ -97,6 +102,7 @@ pub(super) const PARTS: &[Part] = &[
         "unshare --map-root-user --net --mount system-tests/chart/test.py NEW",
         "python3 unshare ip openssl helm kubectl kube-apiserver kube-controller-manager kube-scheduler",
     ),
+    part("stamps", "system-tests/python/run NEW stamps OLD", "python3"),
     part("api", "xtask api --complete", ""),
     part("simulation", "xtask sim", ""),
     part("traces", "xtask sim --traces", ""),

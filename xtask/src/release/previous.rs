@@ -1,4 +1,4 @@
-//! Builds the program of the last release, from which the tests of mixed clusters start.
+//! Provides the files and the program of the last release, for the tests that mix two releases.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -8,10 +8,13 @@ use crate::{Failure, shell};
 /// The commit of the last release, 0.8.0.
 const COMMIT: &str = "e1452fb36a9187b6afc7f414d9730f9f4a32f70e";
 
-/// Builds that commit without optimization, in a directory of its own, and returns the path of `concord`.
-pub(super) fn build() -> Result<PathBuf, Failure> {
-    let directory = shell::target().join("previous");
-    let (source, archive) = (directory.join("source"), directory.join("source.tar"));
+fn directory() -> PathBuf {
+    shell::target().join("previous")
+}
+
+/// Unpacks the files of that commit, and returns their directory.
+pub(super) fn source() -> Result<PathBuf, Failure> {
+    let (source, archive) = (directory().join("source"), directory().join("source.tar"));
     shell::remove(&source)?;
     std::fs::create_dir_all(&source)
         .map_err(|error| format!("cannot create {}: {error}", source.display()))?;
@@ -30,8 +33,13 @@ pub(super) fn build() -> Result<PathBuf, Failure> {
             .arg("-C")
             .arg(&source),
     )?;
+    Ok(source)
+}
+
+/// Builds that commit without optimization, in a directory of its own, and returns the path of `concord`.
+pub(super) fn build() -> Result<PathBuf, Failure> {
     let mut cargo = shell::cargo(&["build", "--locked", "--bin=concord"]);
-    let target = directory.join(COMMIT);
-    shell::run(cargo.current_dir(&source).env("CARGO_TARGET_DIR", &target))?;
+    let target = directory().join(COMMIT);
+    shell::run(cargo.current_dir(source()?).env("CARGO_TARGET_DIR", &target))?;
     Ok(target.join("debug/concord"))
 }

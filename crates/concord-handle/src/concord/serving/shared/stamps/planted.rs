@@ -59,14 +59,15 @@ pub(super) fn before_clearing(publish: &dyn Fn()) {
     }
 }
 
-/// Runs before a node starts. A file that has lost its name keeps its stamps for those who have it open.
+/// Runs before a node starts. A file under another name keeps its stamps for those who have it open.
 pub(in crate::concord) fn before_takeover(directory: &Path) {
     if !has(Bug::KeepStampsAtTakeover) && !is_earlier_release() {
         return;
     }
     let path = directory.join(STAMPS);
     let Ok(file) = File::open(&path) else { return };
-    fs::remove_file(path).unwrap();
+    // Python would notice a file without any name.
+    fs::rename(&path, path.with_extension("kept")).unwrap();
     if has(Bug::KeepStampsAtTakeover) {
         file.lock().unwrap();
         std::mem::forget(file);
