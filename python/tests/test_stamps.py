@@ -133,6 +133,21 @@ def test_the_memory_is_bounded(db, monkeypatch, timeless):
     assert len(kept) < 10 and kept[-1] == "29"
 
 
+def test_reads_without_hits_stop_asking_for_stamps_and_repeated_reads_begin_again(db, timeless):
+    def read(keys):
+        assert [db.get(key) for key in keys] == [None] * len(keys)
+
+    once = [f"once/{number}" for number in range(caches.CREDITS_FIRST + 4 * caches.PROBE_INTERVAL)]
+    read(once)
+    assert len(cache_of(db)._entries) == caches.CREDITS_FIRST + 4
+    repeated = [f"repeated/{number}" for number in range(100)]
+    for _ in range(5):
+        read(repeated)
+    hits = cache_of(db).hits
+    read(repeated)
+    assert cache_of(db).hits == hits + len(repeated)
+
+
 def test_a_server_that_is_a_guest_passes_stamps_on_and_a_port_grants_none(db, directory):
     with Node(directory, CONCORD_SHARED="true") as owner:
         wait_for(owner.is_ready)

@@ -6,7 +6,7 @@ from typing import Any
 from .._client import Client
 from .._drivers import Operation
 from .._times import steady_clock
-from .._transport.cache import ABSENT, MISS, WANTS_STAMPS
+from .._transport.cache import ABSENT, MISS
 from .._transport.messages import Request
 from .._transport.pool import Pool
 from .._values import decode_value
@@ -21,24 +21,25 @@ Fetch = Callable[[Client, Pool, str], Operation[Any]]
 async def fetch(client: Client, pool: Pool, key: str, timeout: float | None = None) -> Any:
     """Returns the value, or `ABSENT`."""
     cache = pool.cache if type(key) is str else None
+    headers = cache.headers_for(1) if cache else ""
     sent_at = steady_clock()
-    call = client.call(Request("GET", path_of(key), timeout=timeout, headers=WANTS_STAMPS if cache else ""))
+    call = client.call(Request("GET", path_of(key), timeout=timeout, headers=headers))
     found = await record_of(call)
     value = ABSENT if found is None else decode_value(found)
-    if cache:
+    if cache and headers:
         cache.keep((key,), (value,), call.response, sent_at)
     return value
 
 
 async def fetch_many(client: Client, pool: Pool, keys: list[str], timeout: float) -> list[Any]:
     """Does the same for several keys, in one attempt."""
-    headers = WANTS_STAMPS if pool.cache else ""
+    headers = pool.cache.headers_for(len(keys)) if pool.cache else ""
     sent_at = steady_clock()
     request = Request("POST", "/kv/bulk/get", {"keys": keys}, timeout=timeout, headers=headers, is_tried_once=True)
     call = client.call(request)
     records = (await call.run())["results"]
     values = [ABSENT if records[key] is None else decode_value(records[key]) for key in keys]
-    if pool.cache:
+    if pool.cache and headers:
         pool.cache.keep(keys, values, call.response, sent_at)
     return values
 

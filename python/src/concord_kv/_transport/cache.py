@@ -21,7 +21,13 @@ _ENTRY_BYTES = 384
 _STAMP_BYTES = 8
 _LOCK_PROBE = fcntl.LOCK_SH | fcntl.LOCK_NB
 _HEADER = b"x-concord-stamps"
-WANTS_STAMPS = f"{_HEADER.decode()}: 1\r\n"
+_WANTS_STAMPS = f"{_HEADER.decode()}: 1\r\n"
+# A stamp makes a read a quarter slower. So each stamp costs one credit, and a hit earns as many as it saves in time.
+CREDITS_FIRST = 256
+_CREDITS_MAX = 16_384
+_CREDITS_PER_HIT = 3
+# Without credit, one of this many requests asks for stamps, so that hits can begin again.
+PROBE_INTERVAL = 31
 
 # The value of a key that does not exist. It is no JSON, and `marshal` keeps its identity.
 ABSENT = ...
@@ -72,6 +78,10 @@ class Cache:
         self._entries: dict[str, tuple[_StampFile, int, bytes, float, bytes]] = {}
         # Replaced entries count too, so that no race between threads can make this too small for long.
         self._added_bytes = 0
+        # A race between threads changes only how many requests ask for stamps.
+        self._credits = CREDITS_FIRST
+        self._credited_hits = 0
+        self._requests_without_credit = 0
 
     def get(self, key: str) -> Any:
         """Returns a value of the caller's own, `ABSENT` or `MISS`."""
@@ -83,6 +93,18 @@ class Cache:
             return MISS
         self.hits += 1
         return marshal.loads(encoded)
+
+    def headers_for(self, key_count: int) -> str:
+        """Returns the header that asks for the stamps of a read, or nothing while stamps have led to few hits."""
+        hits = self.hits
+        if hits != self._credited_hits:
+            self._credits = min(self._credits + (hits - self._credited_hits) * _CREDITS_PER_HIT, _CREDITS_MAX)
+            self._credited_hits = hits
+        if self._credits > 0:
+            self._credits -= key_count
+            return _WANTS_STAMPS
+        self._requests_without_credit += 1
+        return "" if self._requests_without_credit % PROBE_INTERVAL else _WANTS_STAMPS
 
     def keep(self, keys: Sequence[str], values: Sequence[Any], response: Response, sent_at: float) -> None:
         """Keeps those values for which the response has a stamp. `sent_at` is a time before the request."""
