@@ -22,7 +22,7 @@ _STAMP_BYTES = 8
 _LOCK_PROBE = fcntl.LOCK_SH | fcntl.LOCK_NB
 _HEADER = b"x-concord-stamps"
 _WANTS_STAMPS = f"{_HEADER.decode()}: 1\r\n"
-# A stamp makes a read a quarter slower. So each stamp costs one credit, and a hit earns as many as it saves in time.
+# A read with a stamp is slower. So each stamp costs one credit, and a hit earns as many as it saves in time (ADR 149).
 CREDITS_FIRST = 256
 _CREDITS_MAX = 16_384
 _CREDITS_PER_HIT = 3

@@ -10,6 +10,7 @@
 
 mod cache;
 mod call;
+mod credits;
 mod format;
 mod issuer;
 #[cfg(test)]

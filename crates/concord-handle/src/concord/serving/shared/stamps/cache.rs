@@ -19,6 +19,7 @@ use concord_raft::ports::Clock as _;
 use parking_lot::RwLock;
 
 use super::Found;
+use super::credits::Credits;
 use super::format::{FileIdentity, Grant, Head, Stamp};
 use crate::answer::{Answer, Entry};
 use crate::concord::read::Needs;
@@ -41,6 +42,7 @@ pub(in crate::concord) struct Cache {
     path: PathBuf,
     /// Whether the present owner has an earlier release.
     is_unsupported: AtomicBool,
+    credits: Credits,
     contents: RwLock<Option<Contents>>,
 }
 
@@ -104,8 +106,12 @@ impl Remote {
         let cache = &guest.guest.progress.cache;
         let wanted = CacheKey { token_hash, key };
         if let Some(found) = cache.hit(&wanted, needs) {
+            cache.credits.note_hit();
             self.calls.saw_commit(found.revision);
             return Operation::ready(Ok(found));
+        }
+        if !cache.credits.spend() {
+            return call::get(db, plan, wanted.key, None);
         }
         Operation::waiting(async move {
             let sent_at = OsClock.uptime();
@@ -123,6 +129,7 @@ impl Cache {
         Self {
             path: directory.join(STAMPS),
             is_unsupported: AtomicBool::new(false),
+            credits: Credits::new(),
             contents: RwLock::default(),
         }
     }

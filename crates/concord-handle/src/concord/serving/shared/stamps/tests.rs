@@ -17,6 +17,7 @@ use concord_node::directory::STAMPS;
 use futures::FutureExt as _;
 
 use super::cache::{CACHE_BYTES_MAX, VALUE_BYTES_MAX};
+use super::credits::{CREDITS_FIRST, PROBE_INTERVAL};
 use super::format::Grant;
 use super::*;
 use crate::concord::answer_call;
@@ -123,7 +124,7 @@ async fn a_change_of_many_keys_ends_all_their_hits() {
             .unwrap();
     }
     for key in &keys {
-        assert_eq!(number(&guest, key).await, 1);
+        warm(&guest, key).await;
     }
     owner.rollback("many", before).await.unwrap();
     warm(&guest, "k").await;
@@ -273,6 +274,24 @@ async fn the_memory_of_a_cache_is_bounded() {
         guest.get(&key).await.unwrap();
         assert!((1..most).contains(&cache.answer_count()));
     }
+    owner.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn reads_without_hits_stop_asking_for_stamps_and_repeated_reads_begin_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let (owner, guest) = pair(config(dir.path())).await;
+    let cache = &guest.guest().unwrap().guest.progress.cache;
+    for count in 0..CREDITS_FIRST + 4 * PROBE_INTERVAL {
+        guest.get(format!("once{count}")).await.unwrap();
+    }
+    assert_eq!(cache.answer_count(), CREDITS_FIRST as usize + 4);
+    warm(&guest, "k").await;
+    let before = cache.answer_count();
+    for key in ["a", "b", "c"] {
+        guest.get(key).await.unwrap();
+    }
+    assert_eq!(cache.answer_count(), before + 3);
     owner.shutdown().await.unwrap();
 }
 
