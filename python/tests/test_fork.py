@@ -8,6 +8,7 @@ from processes import wait_for
 GEVENT = "import gevent.monkey\ngevent.monkey.patch_all()"
 # As with `gunicorn --preload`.
 LATE_GEVENT = f"import concord_kv\n{GEVENT}"
+# Their scripts use `posix.waitpid`. That of gevent hangs if the first child ends before `fork` returns in the parent.
 runtimes = pytest.mark.parametrize("before", ["", GEVENT, LATE_GEVENT], ids=["threads", "gevent", "late gevent"])
 
 
@@ -31,9 +32,10 @@ def test_children_have_their_own_answers_and_write_ids(db, script, fork):
 @runtimes
 def test_a_child_neither_uses_nor_releases_the_lock(db, script, before):
     code = """
+        import posix
         with db, db.lock("report", ttl=3600) as lock:
             if child := os.fork():
-                print(os.waitpid(child, 0)[1], lock.is_held())
+                print(posix.waitpid(child, 0)[1], lock.is_held())
                 lock.put("parent", 1)
             else:
                 try:
@@ -60,13 +62,13 @@ def test_a_child_does_not_renew_the_lock_of_its_dead_parent(db, script, before):
 @runtimes
 def test_the_child_of_a_job_does_not_complete_it(db, script, before):
     code = """
-        import threading
+        import posix, threading
         stop = threading.Event()
 
         @db.queue("mail").worker(ttl=3600)
         def send(job):
             if child := os.fork():
-                os.waitpid(child, 0)
+                posix.waitpid(child, 0)
                 job.complete(lambda tx: tx.put("by", "parent"))
                 stop.set()
             else:
