@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::{Failure, shell};
 
-/// The commit of the last release, 0.8.0.
-const COMMIT: &str = "e1452fb36a9187b6afc7f414d9730f9f4a32f70e";
+/// The commit of the last release, 0.9.0.
+const COMMIT: &str = "06d32254c9d261b718187a6cb42981b0bff70951";
 
 fn directory() -> PathBuf {
     shell::target().join("previous")

@@ -329,7 +329,7 @@ pub(crate) struct Plan {
 }
 
 /// The machine version of the last release.
-const LAST_RELEASED: MachineVersion = MachineVersion::EIGHTH;
+const LAST_RELEASED: MachineVersion = MachineVersion::NINTH;
 
 /// Returns the machine version of an earlier release. The first release has version 2, and each later one the next.
 fn released_version(seed: u64) -> MachineVersion {
