@@ -31,7 +31,7 @@ impl MachineVersion {
     /// The version of a state that was never raised.
     pub const BASE: Self = Self(1);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(10);
     /// The first version whose state contains the version itself.
     pub(crate) const KEEPS_VERSION: Self = Self(2);
     /// The first version in which leases survive a stop of the cluster
@@ -50,6 +50,8 @@ impl MachineVersion {
     pub const EIGHTH: Self = Self(8);
     /// The first version in which a new token, role or tenant rejects no request that was authorized before.
     pub const NINTH: Self = Self(9);
+    /// The first version in which a timely renewal does not count against the rate of a tenant.
+    pub const TENTH: Self = Self(10);
 
     /// Wraps a number.
     #[must_use]
@@ -171,6 +173,11 @@ pub const SUPPORTED: &[Features] = &[
         version: MachineVersion::NINTH,
         release: Release::new(0, 9, 0),
         what: "a new token, role or tenant does not delay other writes",
+    },
+    Features {
+        version: MachineVersion::TENTH,
+        release: Release::new(0, 10, 0),
+        what: "timely renewals do not count against the rate of a tenant",
     },
 ];
 
