@@ -400,6 +400,9 @@ impl Request for concord_core::request::Request {
                 .for_each(|range| ask(Place::Range(range), READ));
             // Whether a sum overflows shows the stored number.
             extension.adds.iter().for_each(|key| ask(at(key), READ));
+            if extension.new_lease.is_some() {
+                ask(Place::Anywhere, WRITE);
+            }
         }
     }
 

@@ -44,14 +44,22 @@ pub(crate) struct LeaseCell {
     pub(crate) owner: PrincipalId,
     /// The namespace of the tenant for which the lease counts. Only from machine version 4 on.
     pub(crate) tenant: Option<Bytes>,
+    /// Whether the lease ends as soon as no key is attached to it. Only from machine version 10 on.
+    pub(crate) ends_with_last_key: bool,
 }
 
 /// Stands in place of the TTL, which is never 0, if a tenant follows.
 const TENANT_FOLLOWS: u64 = 0;
 
+/// Begins the cell of a lease that ends with its last key. No other cell begins so, because no tenant is empty.
+const ENDS_WITH_LAST_KEY: [u8; 2] = [0, 0];
+
 impl LeaseCell {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(12);
+        if self.ends_with_last_key {
+            out.extend_from_slice(&ENDS_WITH_LAST_KEY);
+        }
         if let Some(tenant) = &self.tenant {
             writer::number(TENANT_FOLLOWS, &mut out);
             writer::bytes(tenant, &mut out);
@@ -64,7 +72,8 @@ impl LeaseCell {
     }
 
     pub(crate) fn decode(cell: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(cell);
+        let marked = cell.strip_prefix(&ENDS_WITH_LAST_KEY);
+        let mut reader = Reader::new(marked.unwrap_or(cell));
         let (tenant, ttl) = match reader.number()? {
             TENANT_FOLLOWS => (Some(Bytes::copy_from_slice(reader.bytes()?)), reader.number()?),
             ttl => (None, ttl),
@@ -74,6 +83,7 @@ impl LeaseCell {
         }
         Ok(Self {
             tenant,
+            ends_with_last_key: marked.is_some(),
             ttl: Millis::new(ttl),
             expires_at: Timestamp::new(reader.number()?),
             owner: PrincipalId::decode(reader.rest(), &reader)?,

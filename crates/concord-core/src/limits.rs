@@ -74,6 +74,12 @@ pub const LEASES_MAX: usize = 1_000_000;
 /// The maximum number of keys attached to one lease. All of them are deleted in one batch.
 pub const LEASE_KEYS_MAX: u64 = 10_000;
 
+/// A renewal is timely after this fraction of the TTL since the last one. It then does not count against the rate of a tenant.
+pub(crate) const TIMELY_RENEWALS_PER_TTL: u64 = 8;
+
+/// The shortest time between two timely renewals. It bounds the renewals of leases with a very short TTL.
+pub(crate) const TIMELY_RENEWAL_MS_MIN: u64 = 100;
+
 /// The greatest id of a lease: a positive signed number. From machine version 4 on, a wide request can choose any id.
 pub const LEASE_ID_MAX: u64 = u64::MAX / 2;
 

@@ -45,7 +45,7 @@ use crate::batch::{Batch, Group};
 use crate::codec::command::{effort, limit, membership, raise};
 use crate::codec::{CommandError, DecodeError, SnapshotChunks, StoreRestorer};
 use crate::command::{Command, Put};
-use crate::ids::{Revision, Timestamp};
+use crate::ids::{LeaseId, Revision, Timestamp};
 use crate::index::Index;
 use crate::machine::{Machine, Meta};
 use crate::mutants::mutant;
@@ -94,6 +94,8 @@ pub struct Store {
     caller: Caller,
     /// The staged data of a restore, while one is in progress.
     staging: Option<Staging>,
+    /// The leases that may have lost their last key. It is empty between two batches.
+    emptied_leases: Vec<LeaseId>,
 }
 
 impl Store {
@@ -118,6 +120,7 @@ impl Store {
             proposed_at: Timestamp::new(0),
             caller: Caller::NOBODY,
             staging: None,
+            emptied_leases: Vec::new(),
         }
     }
 
@@ -174,11 +177,13 @@ impl Store {
 
     /// Checks and performs one encoded request. A trace context does not affect the result.
     fn request(&mut self, request: &Bytes) -> Reply {
-        match TraceContext::take_off(request) {
+        let reply = match TraceContext::take_off(request) {
             Ok(None) => self.perhaps_guarded(request),
             Ok(Some((_, request))) => self.perhaps_guarded(&request),
             Err(error) => Reply::Rejected(error.into()),
-        }
+        };
+        self.end_emptied_leases();
+        reply
     }
 
     /// Performs a request, under its guard if it has one.
@@ -417,6 +422,7 @@ impl Machine for Store {
         if proceed(self, self.state.revision) {
             self.empty_some_namespaces();
         }
+        self.end_emptied_leases();
         if proceed(self, self.state.revision) {
             self.compact_some();
         }

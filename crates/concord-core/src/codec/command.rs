@@ -41,6 +41,7 @@ const VERSION: u8 = 1;
 const FOURTH: u8 = MachineVersion::FOURTH.get();
 const FIFTH: u8 = MachineVersion::FIFTH.get();
 const SIXTH: u8 = MachineVersion::SIXTH.get();
+const TENTH: u8 = MachineVersion::TENTH.get();
 
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
@@ -100,6 +101,14 @@ const fn since(code: u8) -> Option<MachineVersion> {
         EXTENDED => Some(MachineVersion::SIXTH),
         _ => None,
     }
+}
+
+/// Returns the lease of a request that only renews one. It decodes no other request.
+pub(crate) fn renewed_lease(request: &[u8]) -> Option<LeaseId> {
+    let mut reader = Reader::new(request.strip_prefix(&[VERSION, LEASE_KEEP_ALIVE])?);
+    let lease = LeaseId::new(reader.number().ok()?);
+    reader.end().ok()?;
+    Some(lease)
 }
 
 // Flags of a request. The two lowest bits contain the format of a put's value.

@@ -31,6 +31,8 @@ struct Parts {
     details: Vec<(&'static str, Detail)>,
     current: Option<Record>,
     revision: Option<Revision>,
+    /// Whether an earlier step of the operation has left a change.
+    follows_write: bool,
 }
 
 impl Error {
@@ -42,6 +44,7 @@ impl Error {
             details: Vec::new(),
             current: None,
             revision: None,
+            follows_write: false,
         }))
     }
 
@@ -101,7 +104,15 @@ impl Error {
 
     /// Returns whether the operation may have changed something. `false` is a guarantee.
     pub fn may_have_written(&self) -> bool {
-        self.0.kind.may_have_written()
+        self.0.follows_write || self.0.kind.may_have_written()
+    }
+
+    /// Marks the error of an operation whose earlier step has left a change. No remote call carries this mark.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after_write(mut self) -> Self {
+        self.0.follows_write = true;
+        self
     }
 
     /// Returns the description for people.

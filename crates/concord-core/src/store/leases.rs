@@ -12,18 +12,91 @@ use bytes::Bytes;
 use super::Store;
 use super::mutate::bytes;
 use crate::check::check_lifetime;
-use crate::command::Lifetime;
+use crate::codec::command::renewed_lease;
+use crate::command::{Command, Lifetime};
 use crate::ids::{LeaseId, Millis, Revision, Timestamp};
 use crate::lease::{LeaseCell, attached, counted, decode_lease_key, lease_key};
-use crate::limits::{EXPIRIES_PER_BATCH, LEASE_ID_MAX, LEASE_KEYS_MAX, LEASES_MAX};
+use crate::limits::{
+    EXPIRIES_PER_BATCH, LEASE_ID_MAX, LEASE_KEYS_MAX, LEASES_MAX, TIMELY_RENEWAL_MS_MIN,
+    TIMELY_RENEWALS_PER_TTL,
+};
 use crate::namespace::{SharedQuota, is_namespace};
 use crate::reply::{InvalidRequestReason, Quota, Rejection, Reply};
 use crate::restore::unused_revision;
+use crate::txn::extension::NewLease;
 use crate::version::MachineVersion;
 use crate::view::ChangeKind;
 
 impl Store {
     pub(super) fn lease_grant(&mut self, wanted: LeaseId, ttl: Millis) -> Result<Reply, Rejection> {
+        let (lease, cell) = self.new_lease(wanted, ttl)?;
+        self.begin_lease(lease, &cell);
+        Ok(Reply::LeaseGranted {
+            revision: self.state.revision,
+            lease,
+            ttl,
+            expires_at: cell.expires_at,
+        })
+    }
+
+    /// Grants the lease of a transaction, and returns its deadline. If the request attaches no key, the lease ends with it.
+    pub(super) fn grant_for_keys(&mut self, NewLease { id, ttl }: NewLease) -> Result<Timestamp, Rejection> {
+        self.check_room_for(&Command::LeaseGrant { lease: id, ttl })?;
+        let (lease, mut cell) = self.new_lease(id, ttl)?;
+        cell.ends_with_last_key = true;
+        self.begin_lease(lease, &cell);
+        self.emptied_leases.push(lease);
+        Ok(cell.expires_at)
+    }
+
+    /// Ends the leases that have lost their last key, and end with it. Call it after a whole request, because a
+    /// transaction can remove one key of a lease and then attach another one.
+    #[inline]
+    pub(super) fn end_emptied_leases(&mut self) {
+        while let Some(lease) = self.emptied_leases.pop() {
+            let is_unused = attached::count(&self.state.lease_keys, lease) == 0;
+            if is_unused && self.lease(lease).is_some_and(|cell| cell.ends_with_last_key) {
+                self.end_lease(lease);
+            }
+        }
+    }
+
+    /// Lets the leases of a deleted tenant count for no tenant, and end with their last keys. A revocation would give
+    /// their locks to other clients while the holders still rely on them.
+    pub(super) fn disown_leases(&mut self, tenant: &[u8]) {
+        if counted::count(&self.state.tenant_leases, tenant) == 0 {
+            return;
+        }
+        for lease in self.lease_ids() {
+            let Some(mut cell) = self.lease(lease) else {
+                continue;
+            };
+            if cell.tenant.as_deref() != Some(tenant) {
+                continue;
+            }
+            counted::remove(&mut self.state.tenant_leases, &cell);
+            cell.tenant = None;
+            cell.ends_with_last_key = true;
+            self.state.leases.set(&lease_key(lease), &cell.encode());
+            self.emptied_leases.push(lease);
+        }
+    }
+
+    /// Returns whether a request renews a lease of the caller, and the last renewal is long enough ago.
+    pub(super) fn is_timely_renewal(&self, request: &Bytes) -> bool {
+        if self.state.version.version < MachineVersion::TENTH {
+            return false;
+        }
+        let Some(Ok(cell)) = renewed_lease(request).map(|lease| self.usable_lease(lease)) else {
+            return false;
+        };
+        let left = cell.expires_at.since(self.present()).get();
+        let since_renewal = cell.ttl.get().saturating_sub(left);
+        since_renewal >= TIMELY_RENEWAL_MS_MIN.max(cell.ttl.get() / TIMELY_RENEWALS_PER_TTL)
+    }
+
+    /// Checks that the caller may have one more lease. Returns its id and its properties.
+    fn new_lease(&mut self, wanted: LeaseId, ttl: Millis) -> Result<(LeaseId, LeaseCell), Rejection> {
         check_lifetime(Lifetime::Ttl(ttl))?;
         if wanted.get() > LEASE_ID_MAX && self.state.version.version < MachineVersion::FOURTH {
             return Err(Rejection::InvalidRequest {
@@ -49,14 +122,9 @@ impl Store {
             expires_at,
             owner: self.caller.principal,
             tenant,
+            ends_with_last_key: false,
         };
-        self.begin_lease(lease, &cell);
-        Ok(Reply::LeaseGranted {
-            revision: self.state.revision,
-            lease,
-            ttl,
-            expires_at,
-        })
+        Ok((lease, cell))
     }
 
     /// Returns the tenant for which a new lease of the caller counts, if its quota has room.
@@ -176,6 +244,9 @@ impl Store {
             attached::remove(&mut self.state.lease_keys, lease, key);
             if let Some(cell) = self.lease(lease) {
                 self.expiry.lighten(cell.expires_at);
+                if cell.ends_with_last_key && attached::count(&self.state.lease_keys, lease) == 0 {
+                    self.emptied_leases.push(lease);
+                }
             }
         }
         if let Some(lease) = after {
@@ -226,14 +297,13 @@ impl Store {
         self.move_leases(|lease| Timestamp::new(lease.expires_at.get().saturating_sub(by.get())));
     }
 
+    fn lease_ids(&self) -> Vec<LeaseId> {
+        let all = self.state.leases.iter();
+        all.filter_map(|(key, _)| decode_lease_key(key).ok()).collect()
+    }
+
     fn move_leases(&mut self, moved: impl Fn(&LeaseCell) -> Timestamp) {
-        let all = self
-            .state
-            .leases
-            .iter()
-            .filter_map(|(key, _)| decode_lease_key(key).ok());
-        let all: Vec<LeaseId> = all.collect();
-        for lease in all {
+        for lease in self.lease_ids() {
             let Some(cell) = self.lease(lease) else {
                 continue;
             };

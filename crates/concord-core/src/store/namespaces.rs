@@ -4,6 +4,8 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
 use super::Store;
 use super::draft::Draft;
 use super::mutate::{bytes, signed};
@@ -13,6 +15,7 @@ use crate::key::namespace_of;
 use crate::limits::{
     NAMESPACE_KEYS_EMPTIED_PER_BATCH, NAMESPACES_MAX, WORKER_RESERVE_BYTES, WORKER_RESERVE_KEYS,
 };
+use crate::mutants::mutant;
 use crate::namespace::{NamespaceCell, NamespaceEdit, is_namespace};
 use crate::record::RecordRef;
 use crate::reply::{InvalidRequestReason, Quota, Rejection};
@@ -123,12 +126,16 @@ impl Store {
     }
 
     /// Counts a request of a tenant, or rejects it because of the rate limit.
-    pub(super) fn spend_operation(&mut self, tenant: &[u8]) -> Result<(), Rejection> {
+    pub(super) fn spend_operation(&mut self, tenant: &[u8], request: &Bytes) -> Result<(), Rejection> {
         let Some(cell) = self.state.namespaces.get(tenant) else {
             return Ok(());
         };
         let mut namespace = NamespaceCell::stored(&cell);
-        if namespace.quota.max_ops_per_sec.is_none() {
+        let Some(rate) = namespace.quota.max_ops_per_sec else {
+            return Ok(());
+        };
+        // A busy tenant keeps its locks. The quota of leases bounds these renewals. A rate of 0 stops a tenant wholly.
+        if rate > 0 && self.is_timely_renewal(request) && !mutant!("renewals-count-against-the-rate") {
             return Ok(());
         }
         namespace

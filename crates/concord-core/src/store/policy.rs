@@ -11,6 +11,10 @@ use crate::limits::{POLICY_BYTES_MAX, POLICY_RECORDS_MAX};
 use crate::mutants::mutant;
 use crate::policy::{Caller, Guard, PolicyChange, additions};
 use crate::reply::{Quota, Rejection, Reply};
+use crate::version::MachineVersion;
+
+/// The first byte of the key under which `concord-auth` keeps a tenant. Its namespace follows.
+const TENANT_KEY_PREFIX: &[u8] = b"o";
 
 impl Store {
     /// Performs a request for the principal of its guard.
@@ -21,13 +25,15 @@ impl Store {
         if (has_changed || has_ended) && !mutant!("revoked-rights-still-apply") {
             return Reply::Rejected(self.policy_changed());
         }
-        if let Some(tenant) = &guard.tenant
-            && let Err(rejection) = self.spend_operation(tenant)
-        {
-            return Reply::Rejected(rejection);
-        }
         self.caller = Caller::of(guard);
-        let reply = self.plain_request(request);
+        let spent = match &guard.tenant {
+            Some(tenant) => self.spend_operation(tenant, request),
+            None => Ok(()),
+        };
+        let reply = match spent {
+            Ok(()) => self.plain_request(request),
+            Err(rejection) => Reply::Rejected(rejection),
+        };
         self.caller = Caller::NOBODY;
         reply
     }
@@ -76,6 +82,12 @@ impl Store {
         if size > POLICY_BYTES_MAX {
             let (quota, limit) = (Quota::PolicyBytes, POLICY_BYTES_MAX);
             return Err(Rejection::QuotaExceeded { quota, limit });
+        }
+        if self.state.version.version >= MachineVersion::TENTH {
+            let removed = edits.iter().filter(|(_, record)| record.is_none());
+            for tenant in removed.filter_map(|(key, _)| key.strip_prefix(TENANT_KEY_PREFIX)) {
+                self.disown_leases(tenant);
+            }
         }
         for (key, record) in edits {
             match record {

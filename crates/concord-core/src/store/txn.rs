@@ -20,7 +20,7 @@ use crate::limits::{
 };
 use crate::mutants::mutant;
 use crate::record::{RecordRef, StoredRecord};
-use crate::reply::{BatchUnit, InvalidValueReason, Rejection, Reply, RequestPart};
+use crate::reply::{BatchUnit, InvalidValueReason, Rejection, Reply, RequestPart, TouchOutcome};
 use crate::txn::extension::Extension;
 use crate::txn::{Compare, Keys, Operation, OperationResult, Operator, Test, Txn, TxnOutcome};
 use crate::value::{Value, ValueFormat};
@@ -107,8 +107,14 @@ impl Store {
             },
         };
         let is_unchanged = extension.is_none_or(|extension| self.is_unchanged(extension));
-        let outcome = self.run_txn(&mut run, txn, is_unchanged)?;
+        let new_lease = extension.and_then(|extension| extension.new_lease);
+        let deadline = new_lease.map(|lease| self.grant_for_keys(lease)).transpose()?;
+        let mut outcome = self.run_txn(&mut run, txn, is_unchanged)?;
         let revision = self.commit(&run.draft)?;
+        if deadline.is_some() {
+            let granted = TouchOutcome::Touched { expires_at: deadline };
+            outcome.results.push(OperationResult::Touched(granted));
+        }
         Ok(Reply::Txn { revision, outcome })
     }
 

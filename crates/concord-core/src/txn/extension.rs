@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::codec::DecodeError;
 use crate::idempotency::fingerprint;
-use crate::ids::Revision;
+use crate::ids::{LeaseId, Millis, Revision};
 use crate::index::{Index, IndexName, is_value, scope};
 use crate::key::{Key, KeyRange};
 use crate::record::cell::Header;
@@ -29,6 +29,24 @@ pub struct Extension {
     pub counts: Vec<(KeyRange, u64)>,
     /// The keys whose puts add their integer to the stored one, in ascending order.
     pub adds: Vec<Key>,
+    /// A lease to grant before the steps run, from machine version 10 on. The reply has one more result then: a touch with
+    /// the deadline of the lease.
+    pub new_lease: Option<NewLease>,
+}
+
+/// A lease that a transaction grants for its keys. It ends with its last key, and at once if the transaction attaches none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NewLease {
+    pub(crate) id: LeaseId,
+    pub(crate) ttl: Millis,
+}
+
+impl NewLease {
+    /// Returns the time to live.
+    #[must_use]
+    pub const fn ttl(self) -> Millis {
+        self.ttl
+    }
 }
 
 /// The condition that a lookup has no new match. The transaction must also compare each record that it has found.
@@ -59,6 +77,16 @@ impl Extension {
             lookups,
             counts,
             adds,
+            new_lease: None,
+        }
+    }
+
+    /// Creates an extension that only grants a lease.
+    #[must_use]
+    pub fn granting(id: LeaseId, ttl: Millis) -> Self {
+        Self {
+            new_lease: Some(NewLease { id, ttl }),
+            ..Self::new(Revision::EMPTY, Vec::new(), Vec::new(), Vec::new())
         }
     }
 

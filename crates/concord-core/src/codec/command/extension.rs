@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! extension:  revision  lookups  counts  adds        each list is a count, then its items
+//!             [lease  ttl]                           only with the version byte 10
 //! lookup:     name  fingerprint  keys  entries  found
 //! count:      keys  number
 //! range:      start  [end]
@@ -11,18 +12,21 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{CommandError, decode_key};
+use super::{CommandError, EXTENDED, SIXTH, TENTH, decode_key};
 use crate::codec::reader::Reader;
 use crate::codec::writer;
-use crate::ids::Revision;
+use crate::ids::{LeaseId, Millis, Revision};
 use crate::index::IndexName;
 use crate::key::KeyRange;
 use crate::limits::FLAT_TXN_PARTS_MAX;
 use crate::reply::BatchUnit;
-use crate::txn::extension::{Extension, LookupCheck};
+use crate::txn::extension::{Extension, LookupCheck, NewLease};
 
 impl Extension {
+    /// Appends the extension with its version byte and its kind.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let version = if self.new_lease.is_some() { TENTH } else { SIXTH };
+        out.extend_from_slice(&[version, EXTENDED]);
         writer::number(self.revision.get(), out);
         writer::count(self.lookups.len(), out);
         for lookup in &self.lookups {
@@ -41,9 +45,14 @@ impl Extension {
         for key in &self.adds {
             writer::bytes(key.as_bytes(), out);
         }
+        if let Some(NewLease { id, ttl }) = self.new_lease {
+            writer::number(id.get(), out);
+            writer::number(ttl.get(), out);
+        }
     }
 
-    pub(super) fn decode(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Self, CommandError> {
+    /// Decodes what follows the version byte and the kind.
+    pub(super) fn decode(reader: &mut Reader<'_>, whole: &Bytes, version: u8) -> Result<Self, CommandError> {
         let extension = Self {
             revision: Revision::new(reader.number()?),
             lookups: list(reader, |reader| {
@@ -59,12 +68,22 @@ impl Extension {
                 Ok((decode_range(reader, whole)?, reader.number()?))
             })?,
             adds: list(reader, |reader| decode_key(reader, whole))?,
+            new_lease: (version == TENTH).then(|| decode_new_lease(reader)).transpose()?,
         };
         if !extension.adds.is_sorted_by(|one, next| one < next) {
             return Err(reader.error("keys are not in order").into());
         }
         Ok(extension)
     }
+}
+
+fn decode_new_lease(reader: &mut Reader<'_>) -> Result<NewLease, CommandError> {
+    let id = LeaseId::new(reader.number()?);
+    if id.get() == 0 {
+        return Err(reader.error("the lease of a transaction needs an id").into());
+    }
+    let ttl = Millis::new(reader.number()?);
+    Ok(NewLease { id, ttl })
 }
 
 fn list<'a, T>(

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{
     CommandError, EDIT_POLICY, EXTENDED, FIFTH, FOURTH, GUARDED, IDEMPOTENT, KEEP_LIFETIME, RESTORE_ABORT,
-    RESTORE_BEGIN, SIXTH, VERSION, WRITE_ID, decode_flags, policy, trace,
+    RESTORE_BEGIN, SIXTH, TENTH, VERSION, WRITE_ID, decode_flags, policy, trace,
 };
 use crate::codec::reader::Reader;
 use crate::codec::writer;
@@ -42,7 +42,6 @@ impl Request {
             }
         }
         if let Some(extension) = &self.extension {
-            out.extend_from_slice(&[SIXTH, EXTENDED]);
             extension.encode(&mut out);
         }
         if self.keeps_lifetime {
@@ -88,10 +87,10 @@ impl Request {
             Ok(_) | Err(_) => (None, bytes.as_ref()),
         };
         let (extension, rest) = match rest {
-            [SIXTH, EXTENDED, body @ ..] if machine >= MachineVersion::SIXTH => {
+            [version @ (SIXTH | TENTH), EXTENDED, body @ ..] if *version <= machine.get() => {
                 let body = bytes.slice_ref(body);
                 let mut reader = Reader::new(&body);
-                let extension = Extension::decode(&mut reader, &body)?;
+                let extension = Extension::decode(&mut reader, &body, *version)?;
                 let command = rest.get(2 + reader.offset()..).unwrap_or_default();
                 (Some(Box::new(extension)), command)
             }
