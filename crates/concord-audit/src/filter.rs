@@ -165,7 +165,7 @@ impl Filter {
         self.from.is_none() && self.upto.is_none() && !self.is_about_requests()
     }
 
-    /// Returns whether the filter asks for reads that may have been allowed.
+    /// Returns whether the filter asks for reads or renewals that may have been allowed.
     pub(super) fn is_about_reads(&self) -> bool {
         let is_wanted = |action: &Action| {
             self.operation
@@ -174,7 +174,7 @@ impl Filter {
         };
         let mut reads = Action::ALL
             .iter()
-            .filter(|action| matches!(action, Action::Read(_)));
+            .filter(|action| matches!(action, Action::Read(_) | Action::LeaseKeepAlive));
         reads.any(is_wanted) && self.result.as_deref().is_none_or(|result| result == OK)
     }
 

@@ -118,7 +118,7 @@ impl LogFiles {
             }
             if self.omits_reads && filter.is_about_reads() {
                 warnings.push(
-                    "reads have a line only if they are rejected, because audit.log_reads is off".to_owned(),
+                    "reads and renewals have a line only if they are rejected, because audit.log_reads is off".to_owned(),
                 );
             }
         }

@@ -243,6 +243,36 @@ impl Recorder {
         )))))
     }
 
+    /// Begins the line of a routine request, such as the renewal of a lease. Unless reads are recorded too, the line is
+    /// written only if the request fails.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Recorder::begin`], if reads are recorded.
+    #[doc(hidden)]
+    pub fn begin_routine<W: Deref<Target = Principal>>(
+        &self,
+        who: impl FnOnce() -> Option<W>,
+        request: &impl Audited,
+    ) -> Result<Line<'_>, Unrecorded> {
+        match &self.active {
+            Some(active) if !active.log_reads => {
+                let mut draft = active.line(Instant::now(), who().as_deref(), request);
+                draft.is_open = false;
+                Ok(Line(Some(Box::new(draft))))
+            }
+            Some(_) | None => self.begin(who, request),
+        }
+    }
+
+    /// Returns whether requests are rejected now, because their lines cannot be written.
+    #[doc(hidden)]
+    pub fn blocks_requests(&self) -> bool {
+        let blocks =
+            |active: &Arc<Active>| active.on_failure == AuditFailure::Block && active.shared.is_failing();
+        self.active.as_ref().is_some_and(blocks)
+    }
+
     /// Returns whether there is an audit log.
     pub const fn is_on(&self) -> bool {
         self.active.is_some()
@@ -489,7 +519,7 @@ struct Draft<'a> {
     /// The duration of the request, if the caller has measured it.
     took: Option<Duration>,
     body: Body,
-    /// Whether the line is not finished yet.
+    /// Whether the line must still be written, whatever the outcome. A line of a routine request is never open.
     is_open: bool,
     origin: Option<Arc<Origin>>,
 }
@@ -525,6 +555,9 @@ impl Line<'_> {
         let Some(draft) = self.0.take() else {
             return outcome;
         };
+        if outcome.is_ok() && !draft.is_open {
+            return outcome;
+        }
         let active = draft.active;
         let (result, revision) = match &outcome {
             Ok(answer) => (OK, revision(answer)),

@@ -382,6 +382,16 @@ impl<M: Machine> Node<M> {
         self.inner.server.reads.published()
     }
 
+    /// Returns about how long ago the view of this node last had all writes. `None` if it never had since the start.
+    #[doc(hidden)]
+    pub fn staleness(&self) -> Option<Duration> {
+        let engine = &self.inner.engine;
+        if engine.sole_voter.decides() {
+            return Some(Duration::ZERO);
+        }
+        engine.contact.staleness()
+    }
+
     /// Returns whether the disk of this node has no room for another log segment.
     ///
     /// Callers should then reject new data. The remaining space is needed for votes and for requests that free space.

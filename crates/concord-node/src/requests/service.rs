@@ -365,6 +365,21 @@ impl Service {
         self.authorizer.principal(caller, &snapshot.view)
     }
 
+    /// Returns about how long ago this node last had all writes.
+    ///
+    /// # Errors
+    ///
+    /// `unauthorized`.
+    #[doc(hidden)]
+    pub fn staleness(&self, caller: &Caller) -> Result<Duration, Error> {
+        let latest = self.views.load();
+        self.authorizer.authorize(caller, Read::Whoami, &latest.view)?;
+        // A node that has not reached a leader since its start knows only when its last entry was proposed.
+        let since_last_entry =
+            || Duration::from_millis(self.authorizer.wall_clock().since(latest.view.now()).get());
+        Ok(self.node.staleness().unwrap_or_else(since_last_entry))
+    }
+
     /// Returns the recorder of the audit log.
     pub const fn audit(&self) -> &Recorder {
         &self.audit

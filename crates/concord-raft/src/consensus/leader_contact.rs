@@ -34,6 +34,8 @@ struct State {
     leaderless: Option<Instant>,
     /// The latest time up to which this node has applied all committed entries.
     fresh: Option<Instant>,
+    /// The latest time at which this node had all writes. Unlike `fresh`, it stays when the node falls behind.
+    current: Option<Instant>,
     /// When the first and the latest bytes of the newest incomplete append request arrived.
     arriving: Option<(Instant, Instant)>,
     /// The end of the pause that the latest slow append request may have caused.
@@ -167,6 +169,17 @@ impl LeaderContact {
     pub(crate) fn is_fresh(&self, within: Duration) -> bool {
         let fresh = self.state.lock().fresh;
         fresh.is_some_and(|at| at.elapsed() < within)
+    }
+
+    /// Records that this node has applied all writes that were acknowledged before this time.
+    pub(crate) fn was_current(&self, at: Instant) {
+        let mut state = self.state.lock();
+        state.current = state.current.max(Some(at));
+    }
+
+    /// Returns the time since this node had all writes. `None` if it never had them since its start.
+    pub(crate) fn staleness(&self) -> Option<Duration> {
+        self.state.lock().current.map(|at| at.elapsed())
     }
 
     /// Records that this node must catch up again before it counts as up to date.

@@ -74,9 +74,18 @@ impl<M: Machine> Inner<M> {
     /// Watches how far this node is behind. Returns when the node must catch up again.
     async fn keep_up(&self, asked_at: Instant) {
         let (contact, views) = (&self.engine.contact, self.engine.views());
-        let committed_now = || (committed(&self.engine.metrics()), Instant::now());
+        let committed_now = || {
+            let metrics = self.engine.metrics();
+            let silence = self.engine.quorum_silence(&metrics);
+            (
+                committed(&metrics),
+                Instant::now(),
+                silence.unwrap_or_else(|| contact.silence()),
+            )
+        };
         self.engine.lifecycle.reach(Progress::CaughtUp);
         contact.was_fresh(asked_at);
+        contact.was_current(asked_at);
         let mut mark = committed_now();
         while contact.is_fresh(READY_LAG_MAX)
             && self.has_leader(&self.engine.metrics())
@@ -84,9 +93,11 @@ impl<M: Machine> Inner<M> {
             && self.engine.stop.reason().is_none()
         {
             self.pause(LOOK_INTERVAL).await;
-            let (committed, at) = mark;
+            let (committed, at, silence) = mark;
             if views.load().applied >= committed {
                 contact.was_fresh(at);
+                // This node knows no commit that came after its last contact with the others.
+                contact.was_current(at.checked_sub(silence).unwrap_or(asked_at));
                 mark = committed_now();
             }
         }

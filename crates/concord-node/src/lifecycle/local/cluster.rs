@@ -63,7 +63,11 @@ impl LocalNode {
             is_loading.then(|| "this node is loading a snapshot from the leader".to_owned())
         };
         let unready = trouble.or_else(|| status.unready.clone());
-        match unready.or_else(loading).or_else(starting) {
+        let unaudited = || {
+            let is_blocked = self.service().audit().blocks_requests();
+            is_blocked.then(|| "the audit log cannot be written: this node rejects writes".to_owned())
+        };
+        match unready.or_else(loading).or_else(starting).or_else(unaudited) {
             Some(reason) => Readiness::NotReady {
                 reason: self.service().reason_for(self.caller(), reason),
             },

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use concord_audit::{Audited, Line};
 use concord_auth::{AdminAction, Read, Request as _};
+use concord_core::command::Command;
 use concord_core::facts::Shape;
 use concord_core::ids::Revision;
 use concord_core::reply::Reply;
@@ -78,7 +79,13 @@ impl Service {
     ) -> Result<Observed<'a>, Error> {
         let facts = request.command.facts();
         let shape = self.telemetry.is_on().then_some(facts.shape);
-        self.observe(caller, Kind::Write(Operation(facts.kind), shape), request)
+        let kind = Kind::Write(Operation(facts.kind), shape);
+        if let Command::LeaseKeepAlive { .. } = request.command {
+            // The renewals of idle clients would displace all other lines.
+            let line = self.audit.begin_routine(|| self.identified(caller), request)?;
+            return Ok(self.observed(caller, kind, Instant::now(), line));
+        }
+        self.observe(caller, kind, request)
     }
 
     /// Starts to observe a request that changes something. `request` is its description for the audit log.
@@ -96,7 +103,18 @@ impl Service {
         let line = self
             .audit
             .begin_at(began.into_std(), || self.identified(caller), request)?;
-        Ok(Observed {
+        Ok(self.observed(caller, kind, began, line))
+    }
+
+    #[inline]
+    fn observed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        kind: Kind<'a>,
+        began: Instant,
+        line: Line<'a>,
+    ) -> Observed<'a> {
+        Observed {
             service: self,
             caller,
             kind,
@@ -110,7 +128,7 @@ impl Service {
                 | Kind::Administration(_)
                 | Kind::PolicyChange => None,
             },
-        })
+        }
     }
 }
 

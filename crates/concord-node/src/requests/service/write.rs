@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_auth::{Authorized, Principal, authorize, authorize_or_return};
 use concord_core::facts::Space;
+use concord_core::ids::Millis;
 use concord_core::limits::RESERVE_TTL_MS_MAX;
 use concord_core::reply::{Quota, Rejection, Reply};
 use concord_core::request::Request;
@@ -75,8 +76,7 @@ impl Service {
             Box::pin(self.node.supports(MachineVersion::SIXTH, deadline)).await;
         }
         let about = Named::in_command(&request.command);
-        let is_long_lease =
-            matches!(request.command, Command::LeaseGrant { ttl, .. } if ttl.get() > RESERVE_TTL_MS_MAX);
+        let is_long_lease = granted_ttl(&request).is_some_and(|ttl| ttl.get() > RESERVE_TTL_MS_MAX);
         let answered = |outcome: Result<Reply, Rejection>| {
             outcome.map_err(|found| match is_long_lease {
                 true => long_lease_refusal(found),
@@ -331,6 +331,15 @@ impl Service {
 enum Disk {
     HasRoom,
     MayGetRoom,
+}
+
+/// Returns the time to live of the lease that a request grants.
+#[inline]
+fn granted_ttl(request: &Request) -> Option<Millis> {
+    if let Command::LeaseGrant { ttl, .. } = request.command {
+        return Some(ttl);
+    }
+    Some(request.extension.as_ref()?.new_lease?.ttl())
 }
 
 /// Converts the rejection of a lease that is too long for the reserve of a full store.
