@@ -30,6 +30,7 @@ mod write;
 
 mod bulk;
 mod lease;
+pub(crate) mod new_lease;
 pub mod txn;
 
 mod ensure_index;
@@ -62,6 +63,7 @@ pub(crate) mod background;
 mod call;
 mod condition;
 mod convert;
+mod freshness;
 mod job_calls;
 mod operation;
 pub(crate) mod request_memory;
@@ -92,6 +94,7 @@ pub use self::local::serve::{Answered, answer_call};
 pub use self::operation::Operation;
 pub use self::query::{CountQuery, DeleteWhere, DeletedWhere, ExplainQuery, Query, QueryPage, RunQuery};
 pub use self::read::{Exists, Get, GetDoc, GetSettings, GetTtl, History, HistoryEntries};
+pub(crate) use self::read::{read_options, takes_plan};
 pub use self::recovery::{Archived, ChooseCluster, RecoverCluster};
 pub use self::scan::{Page, Scan};
 #[cfg(feature = "embedded")]

@@ -30,6 +30,10 @@ pub use concord_node::{
     threads::{Search, computing, searching},
 };
 
+#[cfg(feature = "embedded")]
+#[doc(hidden)]
+pub use concord_node::rates::counted_once;
+
 #[doc(hidden)]
 pub use crate::concord::retried::has_write_id;
 #[doc(hidden)]
@@ -67,6 +71,9 @@ pub mod clients {
 pub mod recipes {
     pub use crate::concord::background::detached;
     pub use crate::recipes::claim::Application;
+    #[cfg(feature = "embedded")]
+    #[doc(hidden)]
+    pub use crate::recipes::client::{ClientKey, Held};
     pub use crate::recipes::guard::within;
     pub use crate::recipes::name::{Home, Kind, Place};
     pub use crate::recipes::queue::{Standing, wait_for_turn};

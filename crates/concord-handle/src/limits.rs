@@ -36,6 +36,19 @@ pub(crate) const OUTAGE_CAUSE_AGE_MAX: Duration = Duration::from_secs(10);
 /// A cluster that does not answer within this time after a leader's work has failed counts as unavailable.
 pub(crate) const OUTAGE_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How often a waiting request checks that its node still has its cluster.
+pub(crate) const CUT_OFF_WAIT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// So many changes in a row give an observer one state each.
+pub(crate) const OBSERVER_BURST: u32 = 8;
+
+/// The time between two states of an observer in a longer burst.
+pub(crate) const OBSERVER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The most bytes of earlier lists that a node keeps for the observers of a service.
+#[cfg(feature = "embedded")]
+pub(crate) const FEED_KEPT_BYTES: usize = 256 << 10;
+
 /// How long a shutdown waits for the work of leaders to end, and then for each revocation.
 pub(crate) const SHUTDOWN_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 

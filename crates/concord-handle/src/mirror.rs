@@ -16,6 +16,7 @@ use std::fmt;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use concord_core::ids::Revision;
@@ -37,6 +38,8 @@ pub struct OpenMirror<T> {
     concord: Concord,
     prefix: String,
     bytes_max: usize,
+    /// Whether the first state may be that of the node.
+    starts_stale: bool,
     value: PhantomData<fn() -> T>,
 }
 
@@ -46,6 +49,7 @@ impl<T> OpenMirror<T> {
             concord: concord.clone(),
             prefix: prefix.into(),
             bytes_max: MIRROR_BYTES_DEFAULT,
+            starts_stale: false,
             value: PhantomData,
         }
     }
@@ -55,6 +59,13 @@ impl<T> OpenMirror<T> {
     /// prefix again, it holds two copies.
     pub fn bytes_max(mut self, bytes: usize) -> Self {
         self.bytes_max = bytes;
+        self
+    }
+
+    /// Starts from the state that the node has, so that the mirror also opens without a quorum. Its status is
+    /// [`Status::Stale`] until the leader has confirmed it, and [`Mirror::staleness`] tells its age.
+    pub fn eventual(mut self) -> Self {
+        self.starts_stale = true;
         self
     }
 }
@@ -84,15 +95,22 @@ struct State<T> {
     snapshot: Snapshot<T>,
     status: Status,
     published_at: Instant,
+    /// How long before `published_at` the mirror was last current.
+    staleness: Duration,
 }
 
 impl<T> State<T> {
-    fn new(snapshot: Snapshot<T>, status: Status) -> Self {
+    fn new(snapshot: Snapshot<T>, status: Status, staleness: Duration) -> Self {
         Self {
             snapshot,
             status,
             published_at: Instant::now(),
+            staleness,
         }
+    }
+
+    fn staleness(&self) -> Duration {
+        self.staleness.saturating_add(self.published_at.elapsed())
     }
 
     /// Fails if waiting alone will not bring the mirror up to date.
@@ -168,6 +186,12 @@ impl<T> Mirror<T> {
             return Status::Stale(Error::new(ErrorKind::NotReady, message));
         }
         state.status.clone()
+    }
+
+    /// Returns about how long ago the mirror was last [current](Status::Current). After a start
+    /// [from the state of the node](OpenMirror::eventual), this includes the age of that state.
+    pub fn staleness(&self) -> Duration {
+        self.state.load().staleness()
     }
 
     /// Waits for a change since the mirror was opened or this method last returned, and returns the newest state. A

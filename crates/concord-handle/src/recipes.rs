@@ -22,11 +22,15 @@
 
 mod barrier;
 pub(crate) mod claim;
+#[cfg(feature = "embedded")]
+pub(crate) mod client;
 mod election;
+mod entrance;
 pub(crate) mod guard;
 mod line;
 mod lock;
 mod observation;
+mod observer;
 mod own_key;
 pub(crate) mod queue;
 mod rate;

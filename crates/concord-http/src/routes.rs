@@ -94,11 +94,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         ))
         .routes(routes!(election::keep_alive))
         .routes(routes!(election::observe))
-        .routes(routes!(registry::services))
-        .routes(routes!(registry::instances))
-        .routes(routes!(registry::observe))
-        .routes(routes!(registry::register, registry::deregister))
-        .routes(routes!(registry::keep_alive))
+        .merge(services())
         .routes(routes!(watch::watch))
         .routes(routes!(watch::watches))
         .routes(routes!(subscriptions::create, subscriptions::list))
@@ -133,6 +129,16 @@ fn locks_and_limiters() -> OpenApiRouter<Shared> {
         .routes(routes!(lock::acquire, lock::show, lock::release))
         .routes(routes!(lock::keep_alive))
         .routes(routes!(limiter::acquire))
+}
+
+fn services() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(registry::services))
+        .routes(routes!(registry::instances))
+        .routes(routes!(registry::observe))
+        .routes(routes!(registry::register, registry::deregister))
+        .routes(routes!(registry::keep_alive))
+        .routes(routes!(registry::prometheus::prometheus_targets))
 }
 
 /// Returns the routes for a cluster without a quorum, and for two clusters.

@@ -8,6 +8,8 @@
 //!
 //! Not here: the attempts within one request (`concord-remote`).
 
+#[cfg(feature = "embedded")]
+mod feeds;
 mod lease_keeper;
 mod release;
 mod shared_watch;
@@ -17,9 +19,11 @@ use std::fmt;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+#[cfg(feature = "embedded")]
+pub(crate) use self::feeds::FeedReader;
 pub(crate) use self::lease_keeper::{LeaseKeeper, LeaseTrust};
 pub(crate) use self::release::TrackedLease;
 use super::{Chains, Concord, Reservations, Turns, by_backend, carried};
@@ -44,9 +48,17 @@ pub(super) struct Background {
     #[cfg(feature = "embedded")]
     job_pools: std::sync::OnceLock<Box<dyn std::any::Any + Send + Sync>>,
     warned_at: Mutex<Option<Instant>>,
+    /// Signals each failure after which work tries again.
+    retries: Notify,
     /// When a node that serves calls has last found that it is not cut off.
     #[cfg(feature = "embedded")]
     pub(super) connected_at: Mutex<Option<Instant>>,
+    /// When a node has last found that it receives all changes.
+    #[cfg(feature = "embedded")]
+    pub(super) current_at: Mutex<Option<Instant>>,
+    /// The lists that the observers of a node share.
+    #[cfg(feature = "embedded")]
+    feeds: feeds::Feeds,
     /// The stamps that the owner of a shared directory has granted.
     #[cfg(feature = "embedded")]
     pub(super) stamps: super::shared::Issuer,
@@ -154,6 +166,7 @@ impl Concord {
 
     /// Logs that `work` tries again. An outage hits all work of a handle at once, so most lines are for debugging.
     pub(crate) fn log_retry(&self, work: &str, error: &Error) {
+        self.background().retries.notify_waiters();
         let mut warned_at = self.background().warned_at.lock();
         if warned_at.is_some_and(|at| at.elapsed() < OUTAGE_WARNING_INTERVAL) {
             tracing::debug!(%error, "{work} has failed, and tries again");
@@ -161,6 +174,12 @@ impl Concord {
             *warned_at = Some(Instant::now());
             tracing::warn!(%error, "{work} has failed, and tries again");
         }
+    }
+
+    /// Waits until background work has failed and tries again. This is for programs that show no log.
+    #[doc(hidden)]
+    pub async fn next_retry(&self) {
+        self.background().retries.notified().await;
     }
 
     /// Logs the end of `work` for which no caller may be waiting.

@@ -262,6 +262,10 @@ calls! { local:
         = later!(local.locate_job(plan, queue, id));
     91 Reads tenants_with_queues[plan](prefix: String) -> Vec<String>
         = later!(local.tenants_with_queues(plan, prefix));
+    92 Reads tenants_with_services[plan](of_all: bool) -> Vec<String>
+        = later!(local.tenants_with_services(plan, of_all));
+    93 Reads staleness() -> Duration
+        = Operation::ready(local.service().staleness(local.caller()));
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

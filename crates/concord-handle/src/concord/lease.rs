@@ -66,6 +66,14 @@ impl Concord {
         Ok(HeldLease::hold(self.clone(), renewed, asked))
     }
 
+    /// Renews a lease in the background, for the first time at once.
+    #[cfg(feature = "embedded")]
+    pub(crate) fn keep_renewing(&self, lease: Leased) -> HeldLease {
+        let now = clock::now(self);
+        let overdue = now.checked_sub(lease.ttl / 3).unwrap_or(now);
+        HeldLease::hold(self.clone(), lease, overdue)
+    }
+
     /// Grants a lease, which expires if no client renews it within `ttl`. Concord then deletes all of its keys.
     ///
     /// # Errors
@@ -185,7 +193,7 @@ impl Write<'_, LeaseGrant> {
 }
 
 /// The largest id that Concord chooses. JSON programs can represent it exactly.
-const ID_MAX: u64 = (1 << 53) - 1;
+pub(super) const ID_MAX: u64 = (1 << 53) - 1;
 
 /// Chooses the id of a new lease at random, unless the caller has chosen it.
 ///

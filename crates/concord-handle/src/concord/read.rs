@@ -133,7 +133,7 @@ macro_rules! read_options {
         }
     };
 }
-pub(super) use read_options;
+pub(crate) use read_options;
 
 /// For interfaces, whose callers choose all of these options.
 macro_rules! takes_plan {
@@ -146,7 +146,7 @@ macro_rules! takes_plan {
         }
     };
 }
-pub(super) use takes_plan;
+pub(crate) use takes_plan;
 
 /// A read of one key, which runs when awaited: see [`Concord::get`].
 #[derive(Debug)]

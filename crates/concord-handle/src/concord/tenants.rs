@@ -85,6 +85,19 @@ pub struct Tenants<'a> {
 
 /// # Tenants
 impl Concord {
+    /// Returns the tenant of the caller. `of_all`: all tenants with services that the caller may read.
+    pub(crate) async fn tenants_with_services(
+        &self,
+        plan: concord_core::options::ReadPlan,
+        of_all: bool,
+    ) -> Result<Vec<String>, Error> {
+        match call::tenants_with_services(self, plan, of_all).await {
+            // A server before 0.10.0 lists the services of a tenant only by its prefix.
+            Err(error) if error.kind() == crate::error::ErrorKind::Unsupported => Ok(Vec::new()),
+            tenants => tenants,
+        }
+    }
+
     /// Returns the interface to the tenants of this store.
     ///
     /// ```

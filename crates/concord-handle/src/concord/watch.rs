@@ -11,6 +11,7 @@ use concord_core::options::ReadConsistency;
 use concord_core::view::ChangeKind;
 use concord_query::Glob;
 use concord_query::watch::{Filter, KeyPattern, Kinds, Position, Selector};
+use futures::{Stream, TryStreamExt as _};
 use serde::Serialize;
 
 use super::condition::Predicate;
@@ -18,7 +19,7 @@ use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::watcher::{Source, WatchRequest, Watcher};
 use super::write::key_of;
-use super::{Concord, call};
+use super::{Concord, Page, call};
 use crate::error::Error;
 use crate::limits;
 use concord_core::options::ReadPlan;
@@ -53,6 +54,29 @@ impl<'a> Watch<'a> {
             waits_for_start: false,
             plan: concord.read_plan(),
         }
+    }
+
+    /// Returns the present records of the selected keys, with the read options of this watch. All pages have one revision.
+    /// The filters for changes do not apply.
+    #[doc(hidden)]
+    pub fn present(&self) -> Result<impl Stream<Item = Result<Page, Error>> + Send + use<'a>, Error> {
+        let selector = self.selector.clone()?;
+        let range = match &selector {
+            Selector::Key(key) => {
+                let start = Bytes::copy_from_slice(key.as_bytes());
+                KeyRange::between(start, Bytes::from([key.as_bytes(), &[0]].concat()))
+            }
+            Selector::Range(range) => range.clone(),
+            Selector::Prefix(prefix) => KeyRange::prefix(prefix.clone()),
+            Selector::Glob(glob) => KeyRange::prefix(glob.literal_prefix().clone()),
+            Selector::Pattern(pattern) => KeyRange::prefix(pattern.literal_prefix().clone()),
+        };
+        let pages = self.concord.scan().within(range).plan(self.plan).pages();
+        Ok(pages.map_ok(move |mut page| {
+            page.records
+                .retain(|record| selector.matches(record.key.as_bytes(), &mut 0));
+            page
+        }))
     }
 }
 

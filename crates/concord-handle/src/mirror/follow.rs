@@ -5,10 +5,12 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use concord_core::ids::Revision;
 use concord_core::key::Key;
+use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
 use futures::stream::{self, StreamExt as _};
 use serde::de::DeserializeOwned;
@@ -32,16 +34,22 @@ where
     T: DeserializeOwned + Send + Sync + 'static,
 {
     let began = tokio::time::Instant::now();
+    let (consistency, status, staleness) = match source.starts_stale {
+        true => (
+            ReadConsistency::Eventual,
+            unconfirmed(),
+            source.concord.staleness().await?,
+        ),
+        false => (ReadConsistency::Leader, Status::Current, Duration::ZERO),
+    };
     let (draft, watcher) = loop {
-        match source.load(0).await {
+        match source.load(0, consistency).await {
             Err(error) if is_history_lost(&error) && began.elapsed() < source.concord.request_timeout() => {}
             loaded => break loaded?,
         }
     };
-    let state = Arc::new(ArcSwap::from_pointee(State::new(
-        draft.snapshot.clone(),
-        Status::Current,
-    )));
+    let first = State::new(draft.snapshot.clone(), status, staleness);
+    let state = Arc::new(ArcSwap::from_pointee(first));
     let (sender, signal) = watch::channel(());
     let mirror = Mirror {
         state: Arc::clone(&state),
@@ -91,7 +99,7 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
                     publisher.state.load().snapshot.changes,
                     tokio::time::Instant::now(),
                 );
-                match self.load(changes + 1).await {
+                match self.load(changes + 1, ReadConsistency::Leader).await {
                     Ok(loaded) => break loaded,
                     Err(next) => error = next,
                 }
@@ -103,8 +111,8 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
         }
     }
 
-    /// Reads the current state, and opens a watch directly behind it.
-    async fn load(&self, changes: u64) -> Result<(Draft<T>, Watcher), Error> {
+    /// Reads the state, and opens a watch directly behind it.
+    async fn load(&self, changes: u64, consistency: ReadConsistency) -> Result<(Draft<T>, Watcher), Error> {
         let snapshot = Snapshot {
             items: Map::new(),
             revision: Revision::EMPTY,
@@ -115,7 +123,8 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
             size_bytes: 0,
         };
         let cluster_changes = self.concord.cluster_changes();
-        let mut pages = pin!(self.concord.scan().prefix(&self.prefix).pages());
+        let scan = self.concord.scan().prefix(&self.prefix).consistency(consistency);
+        let mut pages = pin!(scan.pages());
         while let Some(page) = pages.next().await {
             // Checked first, because another cluster rejects the cursor as invalid.
             self.concord.check_cluster(cluster_changes)?;
@@ -233,6 +242,11 @@ fn went_back(leader: Revision) -> Error {
     Error::new(ErrorKind::FutureRevision, message)
 }
 
+fn unconfirmed() -> Status {
+    let message = "the mirror has started from the state of its node, and no leader has confirmed that yet";
+    Status::Stale(Error::new(ErrorKind::NotReady, message))
+}
+
 fn stopped() -> Error {
     Error::new(ErrorKind::ShuttingDown, "the task of the mirror has stopped")
 }
@@ -245,7 +259,12 @@ struct Publisher<T> {
 
 impl<T> Publisher<T> {
     fn publish(&self, snapshot: Snapshot<T>, status: Status) {
-        self.state.store(Arc::new(State::new(snapshot, status)));
+        let staleness = match status {
+            Status::Current => Duration::ZERO,
+            Status::Stale(_) | Status::Ended(_) => self.state.load().staleness(),
+        };
+        self.state
+            .store(Arc::new(State::new(snapshot, status, staleness)));
         self.sender.send_replace(());
     }
 

@@ -46,6 +46,11 @@ impl<K, T> OpenKeyedMirror<K, T> {
     pub fn bytes_max(self, bytes: usize) -> Self {
         Self(self.0.bytes_max(bytes), PhantomData)
     }
+
+    /// Starts from the state that the node has: see [`OpenMirror::eventual`].
+    pub fn eventual(self) -> Self {
+        Self(self.0.eventual(), PhantomData)
+    }
 }
 
 impl<K: 'static, T: DeserializeOwned + Send + Sync + 'static> IntoFuture for OpenKeyedMirror<K, T> {
@@ -93,6 +98,11 @@ impl<K: Id, T> KeyedMirror<K, T> {
     /// Returns whether the mirror follows the cluster: see [`Mirror::status`].
     pub fn status(&self) -> Status {
         self.0.status()
+    }
+
+    /// Returns about how long ago the mirror was last current: see [`Mirror::staleness`].
+    pub fn staleness(&self) -> std::time::Duration {
+        self.0.staleness()
     }
 
     /// Waits for a change, and returns the newest state.

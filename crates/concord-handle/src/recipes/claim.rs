@@ -13,6 +13,7 @@ use concord_core::key::Key;
 use concord_core::value::Value;
 use tokio::runtime::Handle;
 
+use super::entrance::{self, Entered};
 use super::guard::within;
 use super::line::{Freshness, Holder, Line, check_rights, check_sight};
 use super::name::Place;
@@ -23,7 +24,7 @@ use crate::concord::retried::has_write_id;
 use crate::concord::{Concord, HeldLease, carried};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
-use crate::txn::{When, key, prefix};
+use crate::txn::{Transaction, When};
 
 /// A request for a place in a queue, before it is sent.
 #[derive(Clone, Debug)]
@@ -52,6 +53,8 @@ pub struct Claim {
     pub(super) own: OwnKey,
     place: Place,
     lease: Lease,
+    /// Whether the queue was empty when the key was written.
+    is_first: bool,
 }
 
 /// How the lease of a claim is renewed.
@@ -149,26 +152,10 @@ impl Drop for OwnLease {
         self.held.stop_renewals();
         let (concord, lease, tracked) = (self.concord.clone(), self.id, self.tracked.take());
         self.runtime.spawn(carried(async move {
-            abandon(concord, lease).await;
+            concord.abandon_lease(lease).await;
             // A shutdown directly after the drop still revokes the lease.
             drop(tracked);
         }));
-    }
-}
-
-/// Revokes a lease that was granted for a place in a queue. If the owner is no longer permitted to do so because its
-/// token was revoked, the node does it, because other clients wait for the place.
-async fn abandon(concord: Concord, lease: LeaseId) {
-    let mut revoked = concord.lease_revoke(lease).await;
-    if let Err(error) = &revoked
-        && matches!(error.kind(), ErrorKind::Unauthorized | ErrorKind::Forbidden)
-        && let Some(node) = concord.unrestricted()
-    {
-        revoked = node.lease_revoke(lease).await;
-    }
-    // If this fails, the lease expires after its time to live.
-    if let Err(error) = revoked {
-        tracing::debug!(%error, lease = lease.get(), "cannot revoke the lease: it will expire");
     }
 }
 
@@ -187,7 +174,8 @@ impl Application {
     }
 
     /// Creates a request for a guard of this process.
-    pub(super) fn for_guard(concord: &Concord, place: Result<Place, Error>) -> Self {
+    #[doc(hidden)]
+    pub fn for_guard(concord: &Concord, place: Result<Place, Error>) -> Self {
         Self {
             ends_at_shutdown: true,
             ..Self::new(concord, place)
@@ -201,7 +189,7 @@ impl Application {
     /// Those of a read; `forbidden` if the caller may not read the keys of the name, and `invalid_request` for an
     /// invalid name.
     pub async fn line(&self) -> Result<Line, Error> {
-        Line::seen(&self.concord, &self.place.clone()?).await
+        Line::seen(&self.concord, &self.place.clone()?, self.concord.read_plan()).await
     }
 
     /// Rejects a caller that may not read who holds the name.
@@ -247,17 +235,36 @@ impl Application {
             }
             None => Lease::Ours(OwnLease::take(&self.concord, self.ttl).await?),
         };
-        let key = Key::copy_of(place.key(&self.role, lease.id()).as_bytes())?;
+        let txn = entrance::transaction(&place, &self.role, lease.id(), &value, &conditions);
+        let mut claim = self.claim(lease)?;
+        Ok(claim.put(txn).await?.then_some(claim))
+    }
+
+    /// Returns the claim of a key that a client has written with its lease.
+    #[cfg(feature = "embedded")]
+    pub(super) fn claim_of_client(&self, lease: LeaseId, token: Revision) -> Result<Claim, Error> {
+        let mut claim = self.claim(Lease::Theirs(lease))?;
+        claim.own.token = token;
+        claim.own.seen = token;
+        Ok(claim)
+    }
+
+    fn claim(&self, lease: Lease) -> Result<Claim, Error> {
+        let place = self.place.clone()?;
         let own = OwnKey {
             concord: self.concord.clone(),
-            key,
+            key: Key::copy_of(place.key(&self.role, lease.id()).as_bytes())?,
             token: Revision::EMPTY,
             seen: Revision::EMPTY,
             cluster_changes: self.concord.cluster_changes(),
             ttl: self.ttl,
         };
-        let mut claim = Claim { own, place, lease };
-        Ok(claim.put(&conditions, &value).await?.then_some(claim))
+        Ok(Claim {
+            own,
+            place,
+            lease,
+            is_first: false,
+        })
     }
 }
 
@@ -287,24 +294,32 @@ impl Application {
     /// Returns the error for a client that has not got the name: `condition_failed` with the holder, or the error of
     /// reading the queue.
     pub async fn held_by_another(&self) -> Error {
-        let refusal = async {
-            let message = format!("`{}` is held by another client", self.place.clone()?.name());
-            let error = Error::new(ErrorKind::ConditionFailed, message);
-            Ok(match self.line().await?.into_first() {
-                Some(first) => error
-                    .with("holder", first.lease.get())
-                    .with("token", first.token.get()),
-                None => error,
-            })
-        };
-        refusal.await.unwrap_or_else(|error| error)
+        match self.line().await {
+            Ok(line) => self.held_by(line.holders.first()),
+            Err(error) => error,
+        }
+    }
+
+    /// Returns the error for a client that has not got the name from this holder.
+    pub(super) fn held_by(&self, holder: Option<&Holder>) -> Error {
+        let name = self.place.as_ref().map_or("", Place::name);
+        let error = Error::new(
+            ErrorKind::ConditionFailed,
+            format!("`{name}` is held by another client"),
+        );
+        match holder {
+            Some(holder) => error
+                .with("holder", holder.lease.get())
+                .with("token", holder.token.get()),
+            None => error,
+        }
     }
 
     /// Enters the queue with one write, and reads nothing before it: for a request with a write id and a lease. Unless the
     /// client `waits`, the queue must be empty.
     #[doc(hidden)]
     pub async fn enter_once(&self, waits: bool) -> Result<Option<Claim>, Error> {
-        let is_empty = prefix(self.place.clone()?.prefix()).is_absent();
+        let is_empty = entrance::is_empty(&self.place.clone()?);
         self.enter_if(Vec::from_iter((!waits).then_some(is_empty))).await
     }
 
@@ -316,8 +331,12 @@ impl Application {
         if first.is_some_and(|first| Some(first.lease) != self.lease) {
             return Ok(None);
         }
-        let all = prefix(self.place.clone()?.prefix());
-        self.enter_if(vec![all.is_absent()]).await
+        let Some(claim) = self.enter_once(false).await? else {
+            return Ok(None);
+        };
+        // Another request with the same lease may have written the key, anywhere in the queue.
+        let is_first = claim.is_first || claim.earlier().await?.is_empty();
+        Ok(is_first.then_some(claim))
     }
 }
 
@@ -332,27 +351,17 @@ impl Lease {
 
 impl Claim {
     /// Puts the key once, with as many attempts as necessary to know the outcome.
-    async fn put(&mut self, conditions: &[When], value: &Value) -> Result<bool, Error> {
+    async fn put(&mut self, txn: Transaction) -> Result<bool, Error> {
         loop {
-            let absent = self.own.concord.txn().when(key(&self.own.key).is_absent());
-            let put = conditions
-                .iter()
-                .fold(absent, |txn, condition| txn.when(condition.clone()))
-                .then(key(&self.own.key).put(value.clone()).lease(self.lease()))
-                .otherwise(key(&self.own.key).get());
-            match put.await {
-                Ok(done) if done.succeeded => {
-                    (self.own.token, self.own.seen) = (done.revision, done.revision);
-                    return Ok(true);
-                }
-                // The key exists already. Either an earlier attempt wrote it and its answer was lost, or the owner of
-                // the lease did: the key contains the id of the lease.
+            match self.own.concord.draft(txn.clone()).await {
                 Ok(done) => {
-                    let found = done.records(0).first();
-                    let mine = found.filter(|record| record.lease == Some(self.lease()));
-                    self.own.token = mine.map_or(self.own.token, |record| record.create_revision);
+                    let Some(entered) = Entered::of(&done, self.lease()) else {
+                        return Ok(false);
+                    };
+                    self.own.token = entered.token;
                     self.own.seen = done.revision;
-                    return Ok(mine.is_some());
+                    self.is_first = entered.is_first;
+                    return Ok(true);
                 }
                 // A further attempt would get another write id. The client repeats the request instead.
                 Err(error) if self.is_alive() && !has_write_id() => {
@@ -367,6 +376,9 @@ impl Claim {
 
     /// Waits until `standing` finds no reason to wait among the earlier clients, which it receives in order.
     async fn wait(&self, standing: &(impl Fn(&[Holder]) -> Standing + Sync)) -> Result<Revision, Error> {
+        if self.is_first && self.is_alive() {
+            return Ok(self.own.seen);
+        }
         let concord = self.concord();
         let look = |since| async move {
             let line = Line::read(concord, &self.place, Freshness::Since(since)).await?;
@@ -432,6 +444,26 @@ impl Claim {
         match &self.lease {
             Lease::Ours(own) => own.is_alive(),
             Lease::Theirs(_) => true,
+        }
+    }
+
+    /// Returns whether this process no longer relies on its lease, although no answer has said that it has ended.
+    pub(super) fn is_overdue(&self) -> bool {
+        let Lease::Ours(own) = &self.lease else {
+            return false;
+        };
+        let has_ended = own
+            .held
+            .last_renewal()
+            .is_err_and(|error| error.kind() == ErrorKind::LeaseNotFound);
+        !own.held.is_alive() && !has_ended
+    }
+
+    /// Returns the error that has kept the last renewal of the lease from succeeding, unless it was an outage.
+    pub(super) fn renewal_error(&self) -> Option<Error> {
+        match &self.lease {
+            Lease::Ours(own) => own.held.last_renewal().err(),
+            Lease::Theirs(_) => None,
         }
     }
 

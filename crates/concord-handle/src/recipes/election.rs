@@ -7,13 +7,15 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_core::mutant;
+use concord_core::options::ReadPlan;
 use futures::Stream;
 
 use super::Observation;
 use super::claim::Application;
 use super::guard::{Guard, within};
-use super::line::{self, Holder};
+use super::line::Holder;
 use super::name::{Kind, Place};
+use super::observer;
 use crate::concord::{Concord, IntoValue};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{OUTAGE_PROBE_TIMEOUT, RECIPE_RETRY_PAUSE};
@@ -220,8 +222,19 @@ impl Election {
     /// `invalid_request` for an invalid name. Later, the stream can return the errors of [`Concord::get`] and
     /// [`Concord::watch`].
     pub fn watch(&self) -> Result<Observation<Option<Holder>>, Error> {
+        self.watch_with(self.application.concord.read_plan())
+    }
+
+    /// Does the same as [`Election::watch`] with these read options: for interfaces.
+    #[doc(hidden)]
+    pub fn watch_with(&self, plan: ReadPlan) -> Result<Observation<Option<Holder>>, Error> {
         let place = self.application.place.clone()?;
-        Ok(line::observe(self.application.concord.clone(), place, first))
+        Ok(observer::observe(
+            self.application.concord.clone(),
+            place,
+            plan,
+            first,
+        ))
     }
 
     /// Does the same as [`Election::watch`], but the stream must be pinned.

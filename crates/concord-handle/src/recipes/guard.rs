@@ -86,6 +86,15 @@ impl Guard {
         }
     }
 
+    /// Returns why the lease could not be renewed in time, if that is the cause of a loss. The lease may then last for up to
+    /// a tenth of its time to live.
+    #[doc(hidden)]
+    pub fn renewal_failure(&self) -> Option<Error> {
+        let outage = || Error::new(ErrorKind::Timeout, "the cluster did not answer in time");
+        let cause = || self.claim.renewal_error().unwrap_or_else(outage);
+        self.claim.is_overdue().then(cause)
+    }
+
     /// Returns the condition that this guard is held, for transactions in this or another process.
     pub fn fence(&self) -> Fence {
         Fence {

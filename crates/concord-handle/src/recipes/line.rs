@@ -1,17 +1,14 @@
 //! The queue of a name: its holders and waiting clients, in the order of their requests.
 
-use std::collections::BTreeMap;
-
 use concord_auth::{Permission, Permissions};
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
-use concord_core::options::ReadConsistency;
+use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::record::Record;
 use concord_core::value::Value;
 use concord_core::view::ChangeKind;
-use futures::stream::{self, TryStreamExt as _};
+use futures::stream::TryStreamExt as _;
 
-use super::Observation;
 use super::name::{Place, root_of};
 use crate::concord::background::is_history_lost;
 use crate::concord::{Concord, Watch};
@@ -98,6 +95,8 @@ pub(crate) enum Freshness {
     Since(Revision),
     /// The state at this revision.
     At(Revision),
+    /// What the caller has asked for.
+    Asked(ReadPlan),
 }
 
 impl Line {
@@ -110,6 +109,7 @@ impl Line {
                 .consistency(ReadConsistency::Eventual)
                 .revision(revision)
                 .min_revision(revision),
+            Freshness::Asked(plan) => scan.plan(plan),
         };
         let pages: Vec<_> = scan.pages().try_collect().await?;
         let revision = pages.first().map_or(Revision::EMPTY, |page| page.revision);
@@ -119,10 +119,10 @@ impl Line {
         Ok(Self { holders, revision })
     }
 
-    /// Reads the current state for a caller that asks who is there. Reads leave out keys that the caller may not read,
+    /// Reads the state for a caller that asks who is there. Reads leave out keys that the caller may not read,
     /// so a held name could appear free.
-    pub(super) async fn seen(concord: &Concord, place: &Place) -> Result<Self, Error> {
-        let line = Self::read(concord, place, Freshness::Now).await?;
+    pub(super) async fn seen(concord: &Concord, place: &Place, plan: ReadPlan) -> Result<Self, Error> {
+        let line = Self::read(concord, place, Freshness::Asked(plan)).await?;
         if line.holders.is_empty() {
             check_sight(concord, place).await?;
         }
@@ -170,85 +170,5 @@ pub(super) async fn end_of(concord: &Concord, key: &[u8], since: Revision) -> Re
     match ended.await {
         Err(error) if !is_history_lost(&error) => Err(error),
         Ok(_) | Err(_) => Ok(()),
-    }
-}
-
-/// Returns a stream of the results of `look` for the keys of a name: the current result, and a new one after each
-/// change.
-pub(crate) fn observe<T: Clone + PartialEq + Send + 'static>(
-    concord: Concord,
-    place: Place,
-    look: fn(&BTreeMap<Key, Holder>) -> T,
-) -> Observation<T> {
-    let observer = Observer {
-        concord,
-        place,
-        following: None,
-        look,
-        reported: None,
-    };
-    let states = stream::try_unfold(observer, |mut observer| async move {
-        let seen = observer.next().await?;
-        Ok(Some((seen, observer)))
-    });
-    Observation(Box::pin(states))
-}
-
-struct Observer<T> {
-    concord: Concord,
-    place: Place,
-    following: Option<(BTreeMap<Key, Holder>, Watcher)>,
-    look: fn(&BTreeMap<Key, Holder>) -> T,
-    reported: Option<T>,
-}
-
-impl<T: Clone + PartialEq> Observer<T> {
-    async fn next(&mut self) -> Result<T, Error> {
-        loop {
-            match &mut self.following {
-                None if self.reported.is_none() => self.following = begin(&self.concord, &self.place).await?,
-                // A stream that has started outlasts an outage, as its watch does.
-                None => {
-                    let (concord, place) = (&self.concord, &self.place);
-                    self.following = concord.through_outages(|| begin(concord, place)).await?;
-                }
-                Some((line, watcher)) => match watcher.next().await {
-                    Some(Ok(batch)) => {
-                        for event in batch.events {
-                            match event.record {
-                                Some(record) => line.insert(event.key, Holder::new(record)),
-                                None => line.remove(&event.key),
-                            };
-                        }
-                    }
-                    Some(Err(error)) if !is_history_lost(&error) => return Err(error),
-                    Some(Err(_)) | None => self.following = None,
-                },
-            }
-            let Some((line, _)) = &self.following else {
-                continue;
-            };
-            let seen = (self.look)(line);
-            if self.reported.as_ref() != Some(&seen) {
-                self.reported = Some(seen.clone());
-                return Ok(seen);
-            }
-        }
-    }
-}
-
-async fn begin(concord: &Concord, place: &Place) -> Result<Option<(BTreeMap<Key, Holder>, Watcher)>, Error> {
-    let cluster_changes = concord.cluster_changes();
-    let line = Line::seen(concord, place).await?;
-    let watch = concord.watch().prefix(place.prefix());
-    match watch.from_revision(line.revision.next()).await {
-        Ok(_) if concord.cluster_changes() != cluster_changes => Ok(None),
-        Ok(watcher) => {
-            let holders = line.holders.into_iter();
-            let by_key = holders.map(|holder| (holder.key.clone(), holder)).collect();
-            Ok(Some((by_key, watcher)))
-        }
-        Err(error) if is_history_lost(&error) => Ok(None),
-        Err(error) => Err(error),
     }
 }

@@ -311,6 +311,8 @@ impl RateLimiter {
         charged_at: &mut Option<Revision>,
         mut retry_after: Duration,
     ) -> Result<Decision, Error> {
+        // The clock of a node that is cut off stands still. It would deny permits that the others can grant.
+        self.concord.check_has_cluster().await?;
         if has_write_id()
             && let granted @ Decision::Granted { .. } = self.conclude(false, charged_at, retry_after).await?
         {

@@ -1,6 +1,8 @@
 //! The service registry: running instances of services.
 
-use std::collections::BTreeMap;
+#[cfg(feature = "embedded")]
+mod clients;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +10,7 @@ use std::time::Duration;
 use concord_auth::{Permission, Permissions};
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
+use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::value::Value;
 use concord_core::view::ChangeKind;
 use futures::stream::TryStreamExt as _;
@@ -19,14 +22,15 @@ use tokio::task::JoinHandle;
 use super::Observation;
 use super::claim::OwnLease;
 use super::guard::Fence;
-use super::line::{self, Holder, Line};
+use super::line::{Holder, Line};
 use super::name::{Home, Kind, Place, check_name, root_of};
+use super::observer::{self, Holders};
 use crate::concord::background::is_history_lost;
-use crate::concord::retried::has_write_id;
-use crate::concord::{Concord, IntoValue};
+use crate::concord::new_lease::NewLease;
+use crate::concord::{Concord, IntoValue, Leased, read_options, takes_plan};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RECIPE_LOOK_PAUSE, RECIPE_TTL_DEFAULT};
-use crate::txn::{Transacted, key};
+use crate::txn::{Transacted, Transaction, key};
 
 /// # Service discovery
 impl Concord {
@@ -50,15 +54,18 @@ impl Concord {
         Registry {
             concord: self.clone(),
             ttl: RECIPE_TTL_DEFAULT,
+            plan: self.read_plan(),
         }
     }
 }
 
-/// The service registry: see [`Concord::registry`].
+/// The service registry: see [`Concord::registry`]. Its read options apply to lists and observers. With
+/// [`Registry::eventual`], they work without a quorum, and [`Concord::staleness`] tells their age.
 #[derive(Clone, Debug)]
 pub struct Registry {
     concord: Concord,
     ttl: Duration,
+    plan: ReadPlan,
 }
 
 /// An instance of a service.
@@ -86,9 +93,17 @@ impl Instance {
             token: holder.token,
         })
     }
+
+    /// Returns the instances of a service, in the order of their names.
+    fn all(holders: &Holders) -> Vec<Self> {
+        holders.values().filter_map(Self::new).collect()
+    }
 }
 
 impl Registry {
+    read_options!(plan);
+    takes_plan!();
+
     /// Sets how long an instance remains registered after its process has stopped. The default is 10 seconds.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
@@ -125,15 +140,24 @@ impl Registry {
     ///
     /// `invalid_request` for an invalid name; otherwise those of [`Concord::get`].
     pub async fn instances(&self, service: impl Into<String>) -> Result<Vec<Instance>, Error> {
-        let place = Place::new(Kind::Service, service)?;
-        let line = Line::seen(&self.concord, &place).await?;
-        let mut instances: Vec<_> = line.holders.iter().filter_map(Instance::new).collect();
-        instances.sort_by(|one, other| one.instance.cmp(&other.instance));
-        Ok(instances)
+        Ok(self.instances_with_revision(service).await?.0)
     }
 
-    /// Returns a stream of the instances of a service: the current list, and a new one after each change. The stream
-    /// ends after its first error.
+    /// Does the same as [`Registry::instances`], and adds the revision of the list: for interfaces.
+    #[doc(hidden)]
+    pub async fn instances_with_revision(
+        &self,
+        service: impl Into<String>,
+    ) -> Result<(Vec<Instance>, Revision), Error> {
+        let place = Place::new(Kind::Service, service)?;
+        let line = Line::seen(&self.concord, &place, self.plan).await?;
+        let mut instances: Vec<_> = line.holders.iter().filter_map(Instance::new).collect();
+        instances.sort_by(|one, other| one.instance.cmp(&other.instance));
+        Ok((instances, line.revision))
+    }
+
+    /// Returns a stream of the instances of a service: the current list, and a new one after each change. In a burst
+    /// of changes, it has about ten lists a second, and always the last one. The stream ends after its first error.
     ///
     /// # Errors
     ///
@@ -141,8 +165,12 @@ impl Registry {
     /// [`Concord::watch`].
     pub fn watch(&self, service: impl Into<String>) -> Result<Observation<Vec<Instance>>, Error> {
         let place = Place::new(Kind::Service, service)?;
-        let all = |holders: &BTreeMap<Key, Holder>| holders.values().filter_map(Instance::new).collect();
-        Ok(line::observe(self.concord.clone(), place, all))
+        Ok(observer::observe(
+            self.concord.clone(),
+            place,
+            self.plan,
+            Instance::all,
+        ))
     }
 
     /// Does the same as [`Registry::watch`], but the stream must be pinned.
@@ -157,7 +185,8 @@ impl Registry {
         self.watch(service)
     }
 
-    /// Returns the services that have instances, in order, with the number of instances.
+    /// Returns the services that have instances, in order, with the number of instances. The token of a tenant also
+    /// gets the services of that tenant, after the others.
     ///
     /// # Errors
     ///
@@ -173,9 +202,32 @@ impl Registry {
     ///
     /// `invalid_request` for an invalid tenant id; otherwise those of [`Concord::get`].
     pub async fn services_named(&self, prefix: &str) -> Result<Vec<(String, usize)>, Error> {
+        self.services_of_tenants(prefix, false).await
+    }
+
+    /// Does the same as [`Registry::services_named`]. `of_all` adds the services of all tenants that the caller may read.
+    #[doc(hidden)]
+    pub async fn services_of_tenants(
+        &self,
+        prefix: &str,
+        of_all: bool,
+    ) -> Result<Vec<(String, usize)>, Error> {
+        let mut services = self.count_instances(prefix).await?;
+        if prefix.contains('#') {
+            return Ok(services);
+        }
+        for tenant in self.concord.tenants_with_services(self.plan, of_all).await? {
+            if tenant.starts_with(prefix) {
+                services.extend(self.count_instances(&format!("{tenant}#")).await?);
+            }
+        }
+        Ok(services)
+    }
+
+    async fn count_instances(&self, prefix: &str) -> Result<Vec<(String, usize)>, Error> {
         let (home, beginning) = Home::of(Kind::Service, prefix)?;
         let scan = self.concord.scan().prefix(home.root() + beginning).keys_only();
-        let records = scan.records();
+        let records = scan.plan(self.plan).records();
         pin_mut!(records);
         let mut services: Vec<(String, usize)> = Vec::new();
         while let Some(record) = records.try_next().await? {
@@ -190,7 +242,8 @@ impl Registry {
         Ok(services)
     }
 
-    /// Registers an instance with a lease that the caller renews: an existing one, or a new one.
+    /// Registers an instance with a lease that the caller renews: an existing one, or a new one. A new lease ends with its
+    /// last key, for example when the instance is replaced.
     pub async fn register_by(
         &self,
         service: &str,
@@ -200,26 +253,10 @@ impl Registry {
     ) -> Result<(LeaseId, Revision), Error> {
         let entry = Entry::new(&self.concord, service.to_owned(), instance.to_owned(), self.ttl)?;
         let Some(lease) = lease else {
-            self.concord.check_hold(&entry.key, REGISTER).await?;
-            if has_write_id() {
-                // All attempts share this lease, so none may revoke it.
-                let lease = self.concord.lease_grant(self.ttl).await?.id;
-                return Ok((lease, entry.replace_by(lease, &value).await?));
-            }
-            let lease = OwnLease::take(&self.concord, self.ttl).await?;
-            let token = entry.replace_by(lease.id(), &value).await?;
-            return Ok((lease.hand_over(), token));
+            let (lease, token) = entry.replace_with_new_lease(&value).await?;
+            return Ok((lease.id, token));
         };
-        let mine = entry.replace_by(lease, &value).await?;
-        // The same lease has registered the instance before, so only the value changes.
-        let fence = Fence {
-            key: entry.key.clone(),
-            token: mine,
-        };
-        let put = key(&entry.key).put(value.clone()).lease(lease);
-        let is_other = key(&entry.key).value().is_not(value);
-        self.concord.txn().when(fence).when(is_other).then(put).await?;
-        Ok((lease, mine))
+        Ok((lease, entry.replace_by(lease, &value).await?))
     }
 
     /// Returns the key of an instance: for interfaces.
@@ -259,8 +296,7 @@ impl Entry {
         })
     }
 
-    /// Registers the instance and replaces an existing one. The old key is deleted at a revision of its own, so that
-    /// observers see it leave and the new instance gets a greater token.
+    /// Registers the instance and replaces an existing one.
     async fn replace(&self, value: &Value) -> Result<(OwnLease, Revision), Error> {
         let lease = self.lease().await?;
         let token = self.replace_by(lease.id(), value).await?;
@@ -273,17 +309,59 @@ impl Entry {
         OwnLease::take_tracked(&self.concord, self.ttl).await
     }
 
+    /// Registers the instance with a lease. If that lease has registered it before, only the value changes.
     async fn replace_by(&self, lease: LeaseId, value: &Value) -> Result<Revision, Error> {
-        loop {
-            let done = self.put(lease, value).await?;
-            if let Some(token) = token_of(&done, lease) {
-                return Ok(token);
-            }
-            let found = done.records(0).first().map(|record| record.create_revision);
-            let unchanged = key(&self.key).create_revision().is(found.unwrap_or_default());
-            let removal = self.concord.txn().when(unchanged).then(key(&self.key).delete());
-            removal.await?;
+        let mut done = self.put(lease, value).await?;
+        if token_of(&done, lease).is_none() {
+            done = self.concord.draft(self.replacement(lease, value)).await?;
         }
+        let Some(earlier) = done.records(0).first() else {
+            return Ok(done.revision);
+        };
+        if earlier.value != *value {
+            let is_there = key(&self.key).create_revision().is(earlier.create_revision);
+            let put = key(&self.key).put(value.clone()).lease(lease);
+            self.concord.txn().when(is_there).then(put).await?;
+        }
+        Ok(earlier.create_revision)
+    }
+
+    /// Registers the instance with a lease that the same write grants.
+    async fn replace_with_new_lease(&self, value: &Value) -> Result<(Leased, Revision), Error> {
+        let concord = &self.concord;
+        concord.check_hold(&self.key, REGISTER).await?;
+        let new_lease = || {
+            Ok::<_, Error>(NewLease {
+                id: concord.next_lease_id()?,
+                ttl: self.ttl,
+                idempotency_key: None,
+            })
+        };
+        let creation = |lease| self.creation(lease, value);
+        let (mut lease, mut done) = concord.transact_with_new_lease(new_lease()?, creation).await?;
+        if !done.succeeded {
+            let replacement = |lease| self.replacement(lease, value);
+            (lease, done) = concord.transact_with_new_lease(new_lease()?, replacement).await?;
+        }
+        Ok((lease, done.revision))
+    }
+
+    /// Returns the transaction for an instance that does not exist. It needs no permission to delete.
+    fn creation(&self, lease: LeaseId, value: &Value) -> Transaction {
+        Transaction::new()
+            .when(key(&self.key).is_absent())
+            .then(key(&self.key).put(value.clone()).lease(lease))
+            .otherwise(key(&self.key).get())
+    }
+
+    /// Returns the transaction that replaces the instance of another lease. It is one revision, so no list lacks the
+    /// instance. The deletion gives the new instance a greater token.
+    fn replacement(&self, lease: LeaseId, value: &Value) -> Transaction {
+        Transaction::new()
+            .when(key(&self.key).lease().is_not(lease))
+            .then(key(&self.key).delete())
+            .then(key(&self.key).put(value.clone()).lease(lease))
+            .otherwise(key(&self.key).get())
     }
 
     /// Registers the instance again, unless another process has registered it.
@@ -298,12 +376,7 @@ impl Entry {
     }
 
     async fn put(&self, lease: LeaseId, value: &Value) -> Result<Transacted, Error> {
-        self.concord
-            .txn()
-            .when(key(&self.key).is_absent())
-            .then(key(&self.key).put(value.clone()).lease(lease))
-            .otherwise(key(&self.key).get())
-            .await
+        self.concord.draft(self.creation(lease, value)).await
     }
 
     /// Waits until the entry no longer exists or belongs to another process. Returns whether the entry expired, and

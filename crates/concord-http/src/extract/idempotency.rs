@@ -15,7 +15,6 @@ use crate::extract::condition::NoConditions;
 use crate::respond::error::{ApiError, ApiResult};
 use concord_kv::ErrorKind;
 use concord_kv::interface::random;
-use concord_kv::write::Write;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static(header::IDEMPOTENCY_KEY);
 
@@ -34,12 +33,8 @@ pub(crate) struct IdempotencyParams {
 pub(crate) struct IdempotencyHeader(pub(crate) Option<HeaderValue>);
 
 impl IdempotencyHeader {
-    /// Adds the key to a write.
-    pub(crate) fn name<K>(self, write: Write<'_, K>) -> Write<'_, K> {
-        match self.0 {
-            Some(name) => write.idempotency_key(name),
-            None => write,
-        }
+    pub(crate) fn bytes(&self) -> Option<&[u8]> {
+        self.0.as_ref().map(HeaderValue::as_bytes)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Requests for elections.
 
 use concord_api::{DurationBody, Format, HeldBody};
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -12,13 +13,12 @@ use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::{NoQuery, Nothing, Query};
 use crate::respond::answer::ok;
 use crate::respond::error::ApiResult;
+use crate::respond::sse;
 use crate::respond::value::value_of;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::hold::{self, HolderBody, LeaseOfBody, LeaseOfParams, NamesParams, PathName, Wish};
-use concord_kv::interface::has_write_id;
 use concord_kv::interface::recipes::{Application, Kind, Place};
-use concord_kv::txn::key;
-use concord_kv::{Error, ErrorKind};
+use concord_kv::recipes::Holder;
 
 /// The parameters for joining an election as a candidate.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -112,33 +112,12 @@ pub(crate) async fn proclaim(
 ) -> ApiResult {
     let value = value_of(&body.value, body.format)?;
     let lease = hold::lease_id(body.lease)?;
-    let application = Application::new(&app.concord, Place::new(Kind::Election, name.clone()));
-    let leader = application.line().await?.into_first();
-    let not_leading = || {
-        let message = format!("lease {lease} does not belong to the leader of `{name}`");
-        Error::new(ErrorKind::ConditionFailed, message).with("lease", lease.get())
-    };
-    let txn = match leader.filter(|leader| leader.lease == lease) {
-        Some(leader) => {
-            // The first candidate stays first until its key is deleted.
-            let leads = key(&leader.key).create_revision().is(leader.token);
-            app.concord
-                .txn()
-                .when(leads)
-                .then(key(&leader.key).put(value).lease(lease))
-        }
-        // It may have led during an earlier attempt, whose reply an empty transaction gets.
-        None if has_write_id() => app.concord.txn(),
-        None => return Err(not_leading().into()),
-    };
-    let done = idempotency.name(txn).await?;
-    if done.results.is_empty() {
-        return Err(not_leading().into());
-    }
+    let application = Application::new(&app.concord, Place::new(Kind::Election, name));
+    let revision = application.proclaim(lease, value, idempotency.bytes()).await?;
     let answer = ProclaimedBody {
-        revision: done.revision.get(),
+        revision: revision.get(),
     };
-    ok(answer, done.revision)
+    ok(answer, revision)
 }
 
 /// Renews the lease of the leader or of another candidate.
@@ -157,10 +136,10 @@ pub(crate) async fn keep_alive(
     _: IdempotencyHeader,
     Json(body): Json<LeaseOfBody>,
 ) -> ApiResult {
-    hold::keep_alive(&app, Kind::Election, &name, body.lease).await
+    hold::keep_alive(&app, Kind::Election, name, body.lease).await
 }
 
-/// Resigns as the leader, or withdraws a candidate. The lease is revoked if no other key is attached to it.
+/// Resigns as the leader, or withdraws a candidate. A lease that the campaign has created ends with its last key.
 #[utoipa::path(
     delete, path = "/api/v1/elections/{name}", tag = "elections",
     params(("name" = String, Path, description = "The name, percent-encoded"), LeaseOfParams, IdempotencyParams),
@@ -175,8 +154,11 @@ pub(crate) async fn resign(
     _: NoConditions,
     idempotency: IdempotencyHeader,
 ) -> ApiResult {
-    let held = Place::new(Kind::Election, name.clone())?.key("", hold::lease_id(params.lease)?);
-    hold::release(&app, &name, &held, params.lease, idempotency).await
+    hold::release(
+        hold::key_of(&app, Kind::Election, &name, params.lease)?,
+        idempotency,
+    )
+    .await
 }
 
 /// Returns the leader and the other candidates, in order.
@@ -216,21 +198,31 @@ pub(crate) struct LeaderBody<'a> {
 /// Streams the leader of an election.
 ///
 /// The first `leader` event contains the current leader. Another one follows each time the leader or its value
-/// changes. `progress` events are a sign of life.
+/// changes. `progress` events are a sign of life. If the node loses its cluster, an `error` event ends the stream, unless
+/// `consistency` is `eventual`.
 #[utoipa::path(
     get, path = "/api/v1/elections/{name}/observe", tag = "elections",
-    params(("name" = String, Path, description = "The name, percent-encoded")),
+    params(("name" = String, Path, description = "The name, percent-encoded"), ReadParams),
     responses(
         (status = 200, description = "A stream of events, until the client disconnects",
             body = LeaderBody, content_type = "text/event-stream"),
         ReadRefusals))]
-pub(crate) async fn observe(app: App, PathName(name): PathName, _: NoQuery) -> ApiResult {
-    let leaders = app.concord.election(name).observe()?;
-    let show = |leader: &Option<concord_kv::recipes::Holder>| {
+pub(crate) async fn observe(
+    app: App,
+    PathName(name): PathName,
+    Query(Nothing {}, common, _): Query<Nothing, ReadParams>,
+) -> ApiResult {
+    let plan = app.plan(&common)?;
+    let event = |leader: Option<Holder>| {
         let body = LeaderBody {
             leader: leader.as_ref().map(HolderBody::new),
         };
-        serde_json::to_vec(&body).unwrap_or_default()
+        sse::event("leader", None, &serde_json::to_vec(&body).unwrap_or_default())
     };
-    Ok(hold::stream_of("leader", leaders, app.concord.revision(), show))
+    let leaders = app.concord.election(name).watch_with(plan)?.map_ok(event);
+    Ok(hold::states::streamed(
+        app.concord,
+        plan.consistency,
+        leaders.boxed(),
+    ))
 }

@@ -12,7 +12,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{Method, Request};
+use axum::http::{HeaderName, HeaderValue, Method, Request, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::future::RouteFuture;
 use concord_kv::ErrorKind;
@@ -26,6 +26,15 @@ use crate::extract::write_id::{self, Retry, WRITE_ID};
 use crate::respond::error::ApiResult;
 use crate::routes::KEYS;
 use crate::routes::kv;
+
+/// The response header with the age of an `eventual` read.
+pub(crate) const STALENESS: HeaderName = HeaderName::from_static("x-concord-staleness-ms");
+
+/// Returns whether a query lets the node answer from its own state.
+fn asks_for_own_state(query: &str) -> bool {
+    let is_eventual = |part: &str| part == "consistency=eventual" || part.starts_with("max_staleness=");
+    query.split('&').any(is_eventual)
+}
 
 /// The handlers of a listener.
 #[derive(Clone, Debug)]
@@ -95,10 +104,31 @@ impl Handlers {
 
     /// Handles a request on behalf of its caller.
     pub(crate) fn call(&self, app: App, request: Request<Body>) -> Answering {
-        match request.headers().contains_key(&WRITE_ID) {
-            true => self.identified(app, request).into(),
-            false => self.dispatch(app, request),
+        if request.headers().contains_key(&WRITE_ID) {
+            return self.identified(app, request).into();
         }
+        if request.uri().query().is_some_and(asks_for_own_state) {
+            return Ok(self.with_staleness(app, request)).into();
+        }
+        self.dispatch(app, request)
+    }
+
+    /// Handles an `eventual` read, and says in a header how old the state of the node is.
+    fn with_staleness(&self, app: App, request: Request<Body>) -> Handled {
+        let concord = app.concord.clone();
+        let answer = self.dispatch(app, request);
+        Box::pin(async move {
+            let Ok(mut response) = answer.await;
+            if response.status() != StatusCode::UNAUTHORIZED
+                && let Ok(staleness) = concord.staleness().await
+            {
+                let millis = u64::try_from(staleness.as_millis()).unwrap_or(u64::MAX);
+                response
+                    .headers_mut()
+                    .insert(STALENESS, HeaderValue::from(millis));
+            }
+            Ok(response)
+        })
     }
 
     /// Handles a request that has a write id.

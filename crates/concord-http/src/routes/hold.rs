@@ -3,44 +3,35 @@
 //! A lease identifies a holder. A release must name it, so that no client releases the lock of another by accident.
 
 pub(crate) mod everywhere;
-mod identified;
-mod named;
+pub(crate) mod states;
 
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::response::Response;
 use concord_api::{HeldBody, ValueBody};
-use concord_core::command::Command;
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::Value;
 use concord_query::duration;
-use futures::{Stream, StreamExt as _, stream};
+use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use tokio::time::timeout;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::decode::percent_decode;
 use crate::extract::app::{App, ReadParams, segment};
 use crate::extract::body;
 use crate::extract::idempotency::IdempotencyHeader;
-use crate::respond::answer::{at_revision, ok};
-use crate::respond::error::{self, ApiError, ApiResult};
-use crate::respond::sse;
+use crate::respond::answer::ok;
+use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::scan::limit;
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
-use concord_kv::interface::has_write_id;
-use concord_kv::interface::recipes::{Application, Home, Kind, Place, within};
+use concord_kv::Error;
+use concord_kv::interface::recipes::{Application, ClientKey, Held, Home, Kind, Place};
 pub(crate) use concord_kv::interface::report::NamesAnswer;
 use concord_kv::interface::report::{NameBody, Report};
-use concord_kv::lease::Leased;
-use concord_kv::limits::{REQUEST_TIMEOUT_MAX, SCAN_PAGE_DEFAULT, WATCH_PROGRESS_DEFAULT};
+use concord_kv::limits::{REQUEST_TIMEOUT_MAX, SCAN_PAGE_DEFAULT};
 use concord_kv::recipes::Holder;
-use concord_kv::txn::key;
-use concord_kv::{Concord, Error, ErrorKind};
 
 /// The name in a path: the segment after the kind, such as `deploy` in `/api/v1/locks/deploy`.
 #[derive(Debug)]
@@ -88,14 +79,14 @@ pub(crate) struct LeaseOfParams {
     pub(crate) lease: u64,
 }
 
-fn held_body(name: &str, holder: &Holder, lease: Leased) -> HeldBody {
+fn held_body(name: String, held: &Held) -> HeldBody {
     HeldBody {
-        name: name.to_owned(),
-        key: holder.key.to_string(),
-        token: holder.token.get(),
-        lease: lease.id.get(),
-        ttl_ms: u64::try_from(lease.ttl.as_millis()).unwrap_or(u64::MAX),
-        expires_at: lease.expires_at.get(),
+        name,
+        key: held.key.to_string(),
+        token: held.token.get(),
+        lease: held.lease.id.get(),
+        ttl_ms: u64::try_from(held.lease.ttl.as_millis()).unwrap_or(u64::MAX),
+        expires_at: held.lease.expires_at.get(),
     }
 }
 
@@ -180,99 +171,22 @@ pub(crate) async fn take(app: &App, kind: Kind, name: String, wish: Wish) -> Api
         None => Duration::ZERO,
         Some(text) => wait_of(&text)?,
     };
-    if has_write_id() {
-        let Some(holder) = identified::take(&app.concord, application.clone(), wait).await? else {
-            return Err(application.held_by_another().await.into());
-        };
-        let answer = granted(app, &application, &name, holder, application.lease.is_none()).await;
-        return answer.map_err(|error| after_write(error.into_error()).into());
-    }
-    // With a lease, a retry gets the same answer anyway.
-    if let Some(key) = wish.idempotency.0.filter(|_| application.lease.is_none()) {
-        let Some((lease, token)) = named::take(&app.concord, application.clone(), &key, wait).await? else {
-            return Err(application.held_by_another().await.into());
-        };
-        return granted(app, &application, &name, (lease, token), !wait.is_zero()).await;
-    }
-    let claim = if wait.is_zero() {
-        application.try_alone().await?
-    } else {
-        within(wait, application.wait_alone()).await?
-    };
-    let Some(claim) = claim else {
-        return Err(application.held_by_another().await.into());
-    };
-    let renews = application.lease.is_none() && !wait.is_zero();
-    // If this fails, the claim leaves the queue, because the caller does not learn that it holds the name.
-    let answer = granted(app, &application, &name, (claim.lease(), claim.token()), renews).await?;
-    claim.hand_over();
-    Ok(answer)
+    let held = application
+        .acquire_for_client(wait, wish.idempotency.bytes())
+        .await?;
+    ok(held_body(name, &held), held.token)
 }
 
-/// Converts an error that follows the write of a request. With a write id, nothing undoes that write, and it may be long
-/// ago.
-pub(crate) fn after_write(error: Error) -> Error {
-    if !has_write_id() {
-        return error;
-    }
-    let message = format!(
-        "this request was applied, but its key may have ended since: {}",
-        error.message()
-    );
-    Error::new(ErrorKind::OutcomeUnknown, message)
-}
-
-/// Returns the answer for a new holder. `renews`: this node has renewed the lease while the request waited.
-async fn granted(
-    app: &App,
-    application: &Application,
-    name: &str,
-    (lease, token): (LeaseId, Revision),
-    renews: bool,
-) -> ApiResult {
-    let found = held(app, application, lease).await?;
-    let (holder, mut leased) = found.ok_or_else(|| not_held(name, lease))?;
-    if renews {
-        // The caller renews the lease from now on, and has its whole time to live for that.
-        leased = app.concord.lease_keep_alive(lease).await?;
-    }
-    ok(held_body(name, &holder, leased), token)
-}
-
-/// Returns the holder or waiting client with this lease, and the state of the lease.
-async fn held(
-    app: &App,
-    application: &Application,
-    lease: LeaseId,
-) -> Result<Option<(Holder, Leased)>, Error> {
-    let line = application.line().await?;
-    let holder = line.holders.into_iter().find(|holder| holder.lease == lease);
-    let Some(holder) = holder else { return Ok(None) };
-    let info = app.concord.lease_info(lease).await?.into_inner();
-    Ok(Some((holder, info.lease)))
+/// Returns the key that a lease has in the queue of a name.
+pub(crate) fn key_of(app: &App, kind: Kind, name: &str, lease: u64) -> Result<ClientKey, Error> {
+    let lease = lease_id(lease)?;
+    ClientKey::in_queue(&app.concord, &Place::new(kind, name)?, lease)
 }
 
 /// Renews the lease of a holder or a waiting client.
-pub(crate) async fn keep_alive(app: &App, kind: Kind, name: &str, lease: u64) -> ApiResult {
-    let lease = lease_id(lease)?;
-    let application = Application::new(&app.concord, Place::new(kind, name));
-    let line = application.line().await?;
-    let holder = line.holders.into_iter().find(|holder| holder.lease == lease);
-    let Some(holder) = holder else {
-        return Err(keeps_nothing(app, name, lease).into());
-    };
-    let leased = app.concord.lease_keep_alive(lease).await?;
-    ok(held_body(name, &holder, leased), app.concord.revision())
-}
-
-/// Returns the error for renewing a lease that neither holds the name nor waits for it, and records it in the audit
-/// log.
-pub(crate) fn keeps_nothing(app: &App, name: &str, lease: LeaseId) -> Error {
-    let (command, error) = (Command::LeaseKeepAlive { lease }, not_held(name, lease));
-    match app.concord.node() {
-        Ok(node) => node.service().refuse(node.caller(), &command, error),
-        Err(_) => error,
-    }
+pub(crate) async fn keep_alive(app: &App, kind: Kind, name: String, lease: u64) -> ApiResult {
+    let held = key_of(app, kind, &name, lease)?.renew().await?;
+    ok(held_body(name, &held), app.concord.revision())
 }
 
 /// The result of a release.
@@ -282,35 +196,13 @@ pub(crate) struct ReleasedBody {
     revision: u64,
 }
 
-/// Deletes the key of a holder, and revokes its lease if no other key is attached to it.
-pub(crate) async fn release(
-    app: &App,
-    name: &str,
-    held: &str,
-    lease: u64,
-    idempotency: IdempotencyHeader,
-) -> ApiResult {
-    let (concord, lease) = (&app.concord, lease_id(lease)?);
-    let is_mine = key(held).lease().is(lease);
-    let done = idempotency
-        .name(concord.txn().when(is_mine).then(key(held).delete()))
-        .await?;
-    if !done.succeeded {
-        return Err(not_held(name, lease).into());
-    }
-    end_if_unused(concord, lease).await;
+/// Deletes the key of a holder, a waiting client or an instance.
+pub(crate) async fn release(key: ClientKey, idempotency: IdempotencyHeader) -> ApiResult {
+    let revision = key.release(idempotency.bytes()).await?;
     let answer = ReleasedBody {
-        revision: done.revision.get(),
+        revision: revision.get(),
     };
-    ok(answer, done.revision)
-}
-
-/// Revokes a lease without keys. If this fails, the lease expires by itself.
-async fn end_if_unused(concord: &Concord, lease: LeaseId) {
-    let info = concord.lease_info(lease).limit(1).await;
-    if info.is_ok_and(|info| !info.is_used) {
-        concord.lease_revoke(lease).await.ok();
-    }
+    ok(answer, revision)
 }
 
 /// Returns the holder of a name and the queue for it.
@@ -405,40 +297,10 @@ pub(crate) fn lease_id(id: u64) -> Result<LeaseId, Error> {
     Ok(LeaseId::new(id))
 }
 
-pub(crate) fn not_held(name: &str, lease: LeaseId) -> Error {
-    let message = format!("lease {lease} neither holds `{name}` nor waits for it");
-    Error::new(ErrorKind::LeaseNotFound, message).with("lease", lease.get())
-}
-
 fn wait_of(text: &str) -> ApiResult<Duration> {
     let parsed = duration::parse(text).filter(|wait| *wait <= REQUEST_TIMEOUT_MAX);
     parsed.ok_or_else(|| {
         let message = format!("field `wait` must be a duration up to 10m such as \"30s\", not {text:.40}");
         ApiError::invalid_request(message).with("field", "wait".to_owned())
     })
-}
-
-/// Returns a stream of server-sent events. Each event contains the current state, so a client that reconnects misses
-/// nothing that is still relevant.
-pub(crate) fn stream_of<T>(
-    event: &'static str,
-    states: impl Stream<Item = Result<T, Error>> + Send + 'static,
-    revision: Revision,
-    show: impl Fn(&T) -> Vec<u8> + Send + 'static,
-) -> Response {
-    let states = Some((Box::pin(states), show));
-    let events = stream::unfold(states, move |states| async move {
-        let (mut states, show) = states?;
-        match timeout(WATCH_PROGRESS_DEFAULT, states.next()).await {
-            // A sign of life.
-            Err(_) => Some((sse::event("progress", None, b"{}"), Some((states, show)))),
-            Ok(Some(Ok(state))) => Some((sse::event(event, None, &show(&state)), Some((states, show)))),
-            Ok(Some(Err(failure))) => {
-                Some((sse::event("error", None, &error::body_of(&failure.into())), None))
-            }
-            Ok(None) => None,
-        }
-    });
-    let body = Body::from_stream(events.map(Ok::<_, std::convert::Infallible>));
-    at_revision(sse::response(body), revision)
 }

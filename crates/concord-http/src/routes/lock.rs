@@ -13,7 +13,7 @@ use crate::extract::params::{NoQuery, Query};
 use crate::respond::error::ApiResult;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::hold::{self, LeaseOfBody, LeaseOfParams, NamesParams, PathName, Wish};
-use concord_kv::interface::recipes::{Kind, Place};
+use concord_kv::interface::recipes::Kind;
 
 /// Acquires a lock, at once or after waiting in its queue.
 ///
@@ -60,10 +60,10 @@ pub(crate) async fn keep_alive(
     _: IdempotencyHeader,
     Json(body): Json<LeaseOfBody>,
 ) -> ApiResult {
-    hold::keep_alive(&app, Kind::Lock, &name, body.lease).await
+    hold::keep_alive(&app, Kind::Lock, name, body.lease).await
 }
 
-/// Releases a lock, or leaves its queue. The lease is revoked if no other key is attached to it.
+/// Releases a lock, or leaves its queue. A lease that the acquisition has created ends with its last key.
 #[utoipa::path(
     delete, path = "/api/v1/locks/{name}", tag = "locks",
     params(("name" = String, Path, description = "The name, percent-encoded"), LeaseOfParams, IdempotencyParams),
@@ -78,8 +78,7 @@ pub(crate) async fn release(
     _: NoConditions,
     idempotency: IdempotencyHeader,
 ) -> ApiResult {
-    let held = Place::new(Kind::Lock, name.clone())?.key("", hold::lease_id(params.lease)?);
-    hold::release(&app, &name, &held, params.lease, idempotency).await
+    hold::release(hold::key_of(&app, Kind::Lock, &name, params.lease)?, idempotency).await
 }
 
 #[derive(Debug, Default, Deserialize, IntoParams)]

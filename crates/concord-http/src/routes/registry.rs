@@ -1,21 +1,25 @@
 //! Requests for the service registry.
 
+pub(crate) mod prometheus;
+
 use concord_api::{DurationBody, Format, ValueBody};
-use concord_core::ids::LeaseId;
+use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::extract::app::App;
+use crate::extract::app::{App, ReadParams};
 use crate::extract::body::{self, Json};
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
-use crate::extract::params::{NoQuery, Query};
+use crate::extract::params::{NoQuery, Nothing, Query};
 use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
+use crate::respond::sse;
 use crate::respond::value::value_of;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::hold::{self, LeaseOfBody, LeaseOfParams, PathInstance, PathName};
+use concord_kv::interface::recipes::Held;
 use concord_kv::recipes::Instance;
 
 /// An instance to register.
@@ -86,7 +90,7 @@ pub(crate) struct RegisteredBody {
 
 /// Registers an instance.
 ///
-/// It replaces an instance of the same name, for example after a restart of its process.
+/// It replaces an instance of the same name in one revision, for example after a restart of its process.
 #[utoipa::path(
     put, path = "/api/v1/services/{service}/instances/{instance}", tag = "services",
     params(
@@ -117,28 +121,22 @@ pub(crate) async fn register(
         (Some(ttl), None) => registry = registry.ttl(body::ttl(&ttl)?),
         (None, _) => {}
     }
-    let (lease, token) = registry.register_by(&service, &instance, value, lease).await?;
-    let answer = registered(&app, service, instance, lease, token).await;
-    answer.map_err(|error| hold::after_write(error.into_error()).into())
+    let held = registry
+        .register_for_client(&service, &instance, value, lease)
+        .await?;
+    registered(&app, service, instance, &held)
 }
 
-async fn registered(
-    app: &App,
-    service: String,
-    instance: String,
-    lease: LeaseId,
-    token: concord_core::ids::Revision,
-) -> ApiResult {
-    let info = app.concord.lease_info(lease).await?;
+fn registered(app: &App, service: String, instance: String, held: &Held) -> ApiResult {
     let answer = RegisteredBody {
         service,
         instance,
-        token: token.get(),
-        lease: lease.get(),
-        ttl_ms: u64::try_from(info.lease.ttl.as_millis()).unwrap_or(u64::MAX),
-        expires_at: info.lease.expires_at.get(),
+        token: held.token.get(),
+        lease: held.lease.id.get(),
+        ttl_ms: u64::try_from(held.lease.ttl.as_millis()).unwrap_or(u64::MAX),
+        expires_at: held.lease.expires_at.get(),
     };
-    ok(answer, info.revision.max(token))
+    ok(answer, app.concord.revision().max(held.token))
 }
 
 /// Renews the lease of an instance. Use it as the heartbeat.
@@ -161,19 +159,11 @@ pub(crate) async fn keep_alive(
     Json(body): Json<LeaseOfBody>,
 ) -> ApiResult {
     let lease = hold::lease_id(body.lease)?;
-    let key = app.concord.registry().key(&service, &instance)?;
-    let found = app.concord.get(&key).await?;
-    // An instance that another one has replaced must learn that it is no longer registered.
-    let entry = found.as_ref().filter(|entry| entry.lease() == Some(lease));
-    let token = entry.map(|entry| entry.create_revision());
-    let Some(token) = token else {
-        return Err(hold::keeps_nothing(&app, &instance, lease).into());
-    };
-    app.concord.lease_keep_alive(lease).await?;
-    registered(&app, service, instance, lease, token).await
+    let key = app.concord.registry().client_key(&service, &instance, lease)?;
+    registered(&app, service, instance, &key.renew().await?)
 }
 
-/// Deregisters an instance. Its lease is revoked if no other key is attached to it.
+/// Deregisters an instance. A lease that the registration has created ends with its last key.
 #[utoipa::path(
     delete, path = "/api/v1/services/{service}/instances/{instance}", tag = "services",
     params(
@@ -192,8 +182,9 @@ pub(crate) async fn deregister(
     _: NoConditions,
     idempotency: IdempotencyHeader,
 ) -> ApiResult {
-    let key = app.concord.registry().key(&service, &instance)?;
-    hold::release(&app, &instance, &key.to_string(), params.lease, idempotency).await
+    let lease = hold::lease_id(params.lease)?;
+    let key = app.concord.registry().client_key(&service, &instance, lease)?;
+    hold::release(key, idempotency).await
 }
 
 /// The instances of a service.
@@ -215,33 +206,49 @@ impl<'a> InstancesBody<'a> {
 /// Lists the registered instances of a service.
 #[utoipa::path(
     get, path = "/api/v1/services/{service}", tag = "services",
-    params(("service" = String, Path, description = "The service, percent-encoded")),
+    params(("service" = String, Path, description = "The service, percent-encoded"), ReadParams),
     responses(
         (status = 200, description = "The instances. The list is empty if there are none",
             body = crate::respond::answer::Ok<InstancesBody>),
         ReadRefusals))]
-pub(crate) async fn instances(app: App, PathName(service): PathName, _: NoQuery) -> ApiResult {
-    // The response shows this revision or a later one, so a watch that starts after it misses nothing.
-    let before = app.concord.revision();
-    let instances = app.concord.registry().instances(service).await?;
-    ok(InstancesBody::new(&instances), before)
+pub(crate) async fn instances(
+    app: App,
+    PathName(service): PathName,
+    Query(Nothing {}, common, _): Query<Nothing, ReadParams>,
+) -> ApiResult {
+    let registry = app.concord.registry().plan(app.plan(&common)?);
+    let (instances, revision) = registry.instances_with_revision(service).await?;
+    ok(InstancesBody::new(&instances), revision)
 }
 
 /// Streams the instances of a service.
 ///
-/// Each `instances` event contains all instances. `progress` events are a sign of life.
+/// Each `instances` event contains all instances. A burst of changes gives about ten events a second, and always the last
+/// list. `progress` events are a sign of life. If the node loses its cluster, an `error` event ends the stream, unless
+/// `consistency` is `eventual`.
 #[utoipa::path(
     get, path = "/api/v1/services/{service}/observe", tag = "services",
-    params(("service" = String, Path, description = "The service, percent-encoded")),
+    params(("service" = String, Path, description = "The service, percent-encoded"), ReadParams),
     responses(
         (status = 200, description = "A stream of events, until the client disconnects",
             body = InstancesBody, content_type = "text/event-stream"),
         ReadRefusals))]
-pub(crate) async fn observe(app: App, PathName(service): PathName, _: NoQuery) -> ApiResult {
-    let states = app.concord.registry().observe(service)?;
-    let show =
-        |instances: &Vec<Instance>| serde_json::to_vec(&InstancesBody::new(instances)).unwrap_or_default();
-    Ok(hold::stream_of("instances", states, app.concord.revision(), show))
+pub(crate) async fn observe(
+    app: App,
+    PathName(service): PathName,
+    Query(Nothing {}, common, _): Query<Nothing, ReadParams>,
+) -> ApiResult {
+    let plan = app.plan(&common)?;
+    let event = |instances: &[Instance]| {
+        let json = serde_json::to_vec(&InstancesBody::new(instances)).unwrap_or_default();
+        sse::event("instances", None, &json)
+    };
+    let lists = app.concord.registry().plan(plan).watch_encoded(service, event)?;
+    Ok(hold::states::streamed(
+        app.concord,
+        plan.consistency,
+        lists.boxed(),
+    ))
 }
 
 /// A service and the number of its instances.
@@ -256,7 +263,7 @@ struct ServiceBody {
 /// The services.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ServicesBody {
-    /// In the order of their names.
+    /// In the order of their names, and those of tenants last.
     services: Vec<ServiceBody>,
 }
 
@@ -267,18 +274,24 @@ pub(crate) struct ServicesBody {
 pub(crate) struct ServicesParams {
     /// Only services whose names have this prefix. `ID#` selects the services of a tenant.
     prefix: String,
+    /// Also list the services of all tenants that the caller may read.
+    all: bool,
 }
 
-/// Lists the services that have instances.
+/// Lists the services that have instances. The token of a tenant also gets the services of that tenant.
 #[utoipa::path(
     get, path = "/api/v1/services", tag = "services",
-    params(ServicesParams),
+    params(ServicesParams, ReadParams),
     responses(
         (status = 200, description = "The services", body = crate::respond::answer::Ok<ServicesBody>),
         ReadRefusals))]
-pub(crate) async fn services(app: App, Query(params, ..): Query<ServicesParams>) -> ApiResult {
+pub(crate) async fn services(
+    app: App,
+    Query(params, common, _): Query<ServicesParams, ReadParams>,
+) -> ApiResult {
     let before = app.concord.revision();
-    let found = app.concord.registry().services_named(&params.prefix).await?;
+    let registry = app.concord.registry().plan(app.plan(&common)?);
+    let found = registry.services_of_tenants(&params.prefix, params.all).await?;
     let services = found
         .into_iter()
         .map(|(service, instances)| ServiceBody { service, instances })

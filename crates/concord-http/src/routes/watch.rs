@@ -23,6 +23,7 @@ use concord_core::view::ChangeKind;
 use concord_kv::document::JsonDocument;
 use concord_query::duration;
 use concord_query::watch::{Position, WatchBatch};
+use concord_raft::ReadConsistency;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
@@ -58,7 +59,8 @@ pub(crate) struct WatchAnswer<'a> {
 /// Every committed change is reported once, in order. The response is a stream of server-sent events, or a single
 /// response if `wait` is given. The first event is `progress` and shows where the stream begins. `changes` events
 /// follow, one for each revision, and `progress` events while nothing changes. An `error` event ends the stream; its
-/// data is an error in the usual format.
+/// data is an error in the usual format. If the node loses its cluster, the request ends with `not_ready`, unless
+/// `consistency` is `eventual`.
 #[utoipa::path(
     get, path = "/api/v1/watch", tag = "watch",
     params(WatchParams, ReadParams, ("last-event-id" = Option<String>, Header, description = "The `id` of the last event that was received")),
@@ -84,7 +86,7 @@ pub(crate) async fn watch(
         watch = watch.after(position);
     }
     match delivery(params.progress.as_deref(), params.wait.as_deref())? {
-        Delivery::Poll { wait } => answer(watch.await?, wait).await,
+        Delivery::Poll { wait } => poll(&app, watch.await?, wait, plan.consistency).await,
         Delivery::Stream { progress } => {
             let watcher = watch.progress(progress).await;
             streamed(app, &headers, watcher, plan.consistency)
@@ -222,9 +224,23 @@ fn length(name: &'static str, written: Option<&str>, least: Duration) -> ApiResu
     }
 }
 
-/// Waits for the first events and returns them together with all others that are ready.
-async fn answer(mut watcher: Watcher, wait: Duration) -> ApiResult {
+/// Answers a long poll. A node that has lost its cluster must not say that nothing has changed.
+async fn poll(app: &App, mut watcher: Watcher, wait: Duration, consistency: ReadConsistency) -> ApiResult {
     watcher.send_to_client();
+    let gathered = gather(&mut watcher, wait);
+    if consistency == ReadConsistency::Eventual {
+        let batches = gathered.await?;
+        return answer(&watcher, &batches);
+    }
+    let batches = app.concord.unless_cut_off(gathered).await??;
+    if batches.is_empty() {
+        Box::pin(app.concord.check_has_cluster()).await?;
+    }
+    answer(&watcher, &batches)
+}
+
+/// Waits for the first events and returns them together with all others that are ready.
+async fn gather(watcher: &mut Watcher, wait: Duration) -> ApiResult<Vec<WatchBatch>> {
     let deadline = Instant::now() + wait;
     let mut batches: Vec<WatchBatch> = Vec::new();
     let (mut count, mut bytes) = (0, 0_usize);
@@ -255,6 +271,10 @@ async fn answer(mut watcher: Watcher, wait: Duration) -> ApiResult {
             break;
         }
     }
+    Ok(batches)
+}
+
+fn answer(watcher: &Watcher, batches: &[WatchBatch]) -> ApiResult {
     if batches.is_empty() && watcher.waits_for_memory() {
         let message = "the events need memory that other large answers are using: try again";
         return Err(concord_kv::Error::new(concord_kv::ErrorKind::Overloaded, message).into());
@@ -351,8 +371,9 @@ mod tests {
             let value = "x".repeat(limits::WATCH_PAGE_BYTES);
             db.put(key, value).await.unwrap();
         }
-        let watcher = db.watch().after(before).await.unwrap();
-        let response = answer(watcher, Duration::from_secs(10)).await.unwrap();
+        let mut watcher = db.watch().after(before).await.unwrap();
+        let batches = gather(&mut watcher, Duration::from_secs(10)).await.unwrap();
+        let response = answer(&watcher, &batches).unwrap();
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await;
         let answer: serde_json::Value = serde_json::from_slice(&body.unwrap()).unwrap();
         let data = &answer["data"];

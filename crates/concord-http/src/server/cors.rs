@@ -11,6 +11,7 @@ use tower_http::cors::{AllowOrigin, CorsLayer};
 
 use crate::extract::write_id::WRITE_ID;
 use crate::respond::answer::REVISION;
+use crate::routes::handlers::STALENESS;
 
 /// How long a browser may cache the result of a preflight request.
 const REMEMBERED: Duration = Duration::from_mins(10);
@@ -53,6 +54,7 @@ pub(crate) fn layer(origins: &[String]) -> Result<Option<CorsLayer>, InvalidHead
             ETAG,
             RETRY_AFTER,
             REVISION,
+            STALENESS,
             named("traceparent"),
             named("x-ratelimit-limit"),
             named("x-ratelimit-remaining"),

@@ -107,7 +107,8 @@ impl Concord {
     }
 
     /// Ends all guards, also later ones, and revokes their leases. A second call waits for the first one.
-    pub(crate) async fn release_guards(&self) {
+    #[doc(hidden)]
+    pub async fn release_guards(&self) {
         let leases = &self.background().leases;
         leases.has_ended.send_replace(true);
         leases.released.get_or_init(|| self.revoke_all(leases)).await;

@@ -190,8 +190,12 @@ impl Poll<'_> {
         }
         concord_node::room::leave();
         pool.changed.notify_one();
-        let mut answer = timeout_at(deadline, &mut answered).await;
+        let mut answer = pool
+            .db
+            .unless_cut_off(timeout_at(deadline, &mut answered))
+            .await?;
         if answer.is_err() {
+            Box::pin(pool.db.check_has_cluster()).await?;
             pool.state.lock().expired.push(self.ticket);
             pool.changed.notify_one();
             answer = timeout(pool.db.request_timeout(), answered).await;

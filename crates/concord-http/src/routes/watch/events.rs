@@ -87,9 +87,9 @@ fn events(streaming: Streaming) -> impl Stream<Item = Result<Bytes, Infallible>>
             return Some((Ok(progress(begins)), streaming));
         }
         let event = match streaming.watcher.next().await? {
-            Ok(batch) if batch.is_progress() => match streaming.lost_cluster() {
-                Some(error) => streaming.fail(&error),
-                None => progress(batch.position),
+            Ok(batch) if batch.is_progress() => match Box::pin(streaming.check_has_cluster()).await {
+                Ok(()) => progress(batch.position),
+                Err(error) => streaming.fail(&error),
             },
             Ok(batch) if batch.size_bytes() > ANSWER_SMALL_BYTES => {
                 streaming.rest = large_changes(&batch);
@@ -103,15 +103,15 @@ fn events(streaming: Streaming) -> impl Stream<Item = Result<Bytes, Infallible>>
 }
 
 impl Streaming {
-    /// Returns an error if the node is not ready. Without a leader it receives no changes, and its clients should use
-    /// another node.
-    fn lost_cluster(&self) -> Option<Error> {
-        // The watch of a guest checks its owner itself.
-        if !self.needs_cluster || self.app.concord.node().is_err() {
-            return None;
+    /// A node without its cluster receives no changes, and its clients should use another node.
+    fn check_has_cluster(&self) -> impl Future<Output = Result<(), Error>> + Send + '_ {
+        let (concord, needs_cluster) = (&self.app.concord, self.needs_cluster);
+        async move {
+            match needs_cluster {
+                true => concord.check_has_cluster().await,
+                false => Ok(()),
+            }
         }
-        let reason = self.app.concord.readiness().reason()?;
-        Some(Error::new(ErrorKind::NotReady, format!("not ready: {reason}")))
     }
 
     fn fail(&mut self, error: &Error) -> Bytes {

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use super::events::streamed;
-use super::{Delivery, LAST_EVENT_ID, WatchAnswer, answer, beginning, delivery, watching};
+use super::{Delivery, LAST_EVENT_ID, WatchAnswer, beginning, delivery, poll, watching};
 use crate::decode::percent_decode;
 use crate::extract::app::{App, ReadParams, WriteParams, revision, segment};
 use crate::extract::body::{Json, MaybeJson};
@@ -332,7 +332,7 @@ pub(crate) async fn consume(
         consume = consume.after(position);
     }
     match delivery(params.progress.as_deref(), params.wait.as_deref())? {
-        Delivery::Poll { wait } => answer(consume.await?, wait).await,
+        Delivery::Poll { wait } => poll(&app, consume.await?, wait, plan.consistency).await,
         Delivery::Stream { progress } => {
             let watcher = consume.progress(progress).await;
             streamed(app, &headers, watcher, plan.consistency)

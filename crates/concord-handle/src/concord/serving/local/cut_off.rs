@@ -1,17 +1,47 @@
-//! Rejects the calls of remote handles at once while the node is cut off from its cluster.
+//! Finds out that the node is cut off from its cluster. An election does not count: the node stays ready during it.
 //!
-//! The handle retries until its timeout, and a load balancer can send the retry to another node. A call that waited
-//! here would have no time left for that. An election is no reason to reject: the node stays ready during it.
+//! The calls of remote handles are rejected at once then. The handle retries until its timeout, and a load balancer can send
+//! the retry to another node. A call that waited here would have no time left for that.
 
-use concord_core::options::ReadPlan;
+use concord_core::mutant;
+use concord_core::options::{ReadConsistency, ReadPlan};
 use tokio::time::Instant;
 
 use super::Local;
 use crate::concord::background::Background;
 use crate::error::{Error, ErrorKind};
-use crate::limits::CUT_OFF_CHECK_INTERVAL;
+use crate::limits::{CUT_OFF_CHECK_INTERVAL, OUTAGE_PROBE_TIMEOUT};
 
 impl Local {
+    /// Fails if the node is not ready, and no leader confirms its state. A node with a full disk, for example, is not ready
+    /// either, but it still receives all changes.
+    pub(in crate::concord) async fn check_has_cluster(&self) -> Result<(), Error> {
+        let node = self.service().node();
+        let confirmed = ReadPlan::new(ReadConsistency::Leader, OUTAGE_PROBE_TIMEOUT);
+        if node.peek_now(&confirmed, |_| Some(())).is_some() || mutant!("cut-off-node-keeps-clients-waiting")
+        {
+            return Ok(());
+        }
+        // The status costs more than a wait, so a good result counts for a while.
+        let current_at = &self.handle_state::<Background>().current_at;
+        if current_at
+            .lock()
+            .is_some_and(|at| at.elapsed() < CUT_OFF_CHECK_INTERVAL)
+        {
+            return Ok(());
+        }
+        if let Some(reason) = self.readiness().reason()
+            && node
+                .read(&confirmed, Instant::now() + confirmed.timeout)
+                .await
+                .is_err()
+        {
+            return Err(Error::new(ErrorKind::NotReady, format!("not ready: {reason}")));
+        }
+        *current_at.lock() = Some(Instant::now());
+        Ok(())
+    }
+
     /// Fails if the node is cut off, unless it can answer a read with this plan by itself.
     pub(in crate::concord) fn check_can_read(&self, plan: &ReadPlan) -> Result<(), Error> {
         match self.service().node().peek_now(plan, |_| Some(())) {

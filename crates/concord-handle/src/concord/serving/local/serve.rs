@@ -102,7 +102,7 @@ impl Local {
             first: watcher.start().to_wire(),
             more: Some(
                 watcher
-                    .map(move |batch| self.confirm(batch?, plan.consistency))
+                    .and_then(move |batch| self.confirm(batch, plan.consistency))
                     .map_ok(|batch| room::counted(batch.to_wire()))
                     .boxed(),
             ),
@@ -110,14 +110,19 @@ impl Local {
     }
 
     /// A node that is cut off from its cluster must not confirm an idle watch: the handle then continues elsewhere.
-    fn confirm(&self, batch: WatchBatch, consistency: ReadConsistency) -> Result<WatchBatch, Error> {
-        if batch.events.is_empty()
-            && consistency != ReadConsistency::Eventual
-            && let Some(reason) = self.readiness().reason()
-        {
-            return Err(Error::new(ErrorKind::NotReady, reason));
+    fn confirm(
+        &self,
+        batch: WatchBatch,
+        consistency: ReadConsistency,
+    ) -> impl Future<Output = Result<WatchBatch, Error>> + Send + use<> {
+        let must_check = batch.events.is_empty() && consistency != ReadConsistency::Eventual;
+        let checked = must_check.then(|| self.clone());
+        async move {
+            if let Some(node) = checked {
+                Box::pin(node.check_has_cluster()).await?;
+            }
+            Ok(batch)
         }
-        Ok(batch)
     }
 }
 

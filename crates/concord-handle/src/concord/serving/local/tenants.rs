@@ -1,19 +1,22 @@
 //! Reads and changes the tenants of the node's cluster.
 
-use concord_auth::Read;
 use concord_auth::policy::{NewTenant, PAGE_MAX, TenantInfo};
+use concord_auth::{Policy, Read};
 use concord_core::NamespaceQuota;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::KeyRange;
 use concord_core::namespace::SharedQuota;
-use concord_core::view::{ReadView, Usage};
+use concord_core::options::ReadPlan;
+use concord_core::view::{KeyFilter, ReadView, ScanOutput, ScanRequest, Usage};
 use concord_node::rates::operations_left;
 use concord_node::service::AuthorizedView;
+use tokio::time::Instant;
 
 use super::Local;
 use super::access::policy;
 use crate::concord::tenants::QuotaChange;
 use crate::error::{Error, ErrorKind};
+use crate::recipe_name::Kind;
 use crate::tenants::{Limit, Name, Quota, Tenant, TenantId, TenantUsage, Tenants};
 
 impl Local {
@@ -40,6 +43,25 @@ impl Local {
             self.view(keys, |keys| Read::Usage(keys), &plan).await?
         };
         Ok(Tenant::of(policy(&seen).tenant(&id)?, self, seen.view()))
+    }
+
+    /// Returns the tenant of the caller. `of_all`: all tenants with services that the caller may read.
+    pub(in crate::concord) async fn tenants_with_services(
+        &self,
+        plan: ReadPlan,
+        of_all: bool,
+    ) -> Result<Vec<String>, Error> {
+        if !of_all {
+            let seen = self.view((), |()| Read::Whoami, &plan).await?;
+            let own = seen.principal().tenant().map(String::from_utf8_lossy);
+            return Ok(Vec::from_iter(own.map(Into::into)));
+        }
+        let deadline = Instant::now() + plan.timeout;
+        let seen = self.view(KeyRange::all(), |all| Read::Scan(all), &plan).await?;
+        let search = seen.search(deadline);
+        let root = |id: &str| format!("{id}:{}", Kind::Service.root());
+        let tenants = move || tenants_with_keys(seen.view(), seen.filter(), root);
+        self.running().searching(search, tenants).await
     }
 
     pub(in crate::concord) async fn create_tenant(
@@ -160,6 +182,33 @@ fn page(local: &Local, seen: &AuthorizedView, after: Option<&TenantId>) -> Resul
     let found = policy(seen).tenants(after, PAGE_MAX)?;
     let tenants = found.into_iter().map(|info| Tenant::of(info, local, seen.view()));
     Ok(tenants.collect())
+}
+
+/// Returns the tenants that have a visible key below their `root`.
+fn tenants_with_keys(
+    view: &ReadView,
+    filter: Option<&dyn KeyFilter>,
+    root: impl Fn(&str) -> String,
+) -> Vec<String> {
+    let has_keys = |id: &String| {
+        let mut request = ScanRequest::new(KeyRange::prefix(root(id)));
+        request.limit = 1;
+        request.output = ScanOutput::Keys;
+        let page = view.scan_shown(&request, filter);
+        page.is_ok_and(|page| !page.records.is_empty())
+    };
+    let mut found = Vec::new();
+    let mut after = None;
+    loop {
+        let page = Policy::of(view)
+            .tenants(after.as_ref(), PAGE_MAX)
+            .unwrap_or_default();
+        found.extend(page.iter().map(|tenant| tenant.id.to_string()).filter(has_keys));
+        if page.len() < PAGE_MAX {
+            return found;
+        }
+        after = page.last().map(|tenant| tenant.id.clone());
+    }
 }
 
 fn tenant_id(text: &str) -> Result<TenantId, Error> {

@@ -1,0 +1,63 @@
+//! Tells how current the state of a node is, and ends the waits of clients when their node has lost its cluster.
+//!
+//! Such a node receives no changes. Its silence must not tell a client that nothing has changed.
+
+use std::time::Duration;
+
+use concord_core::options::{ReadConsistency, ReadPlan};
+
+use super::{Concord, by_backend, call};
+use crate::error::Error;
+use crate::limits::CUT_OFF_WAIT_INTERVAL;
+
+/// # Reads without a quorum
+impl Concord {
+    /// Returns about how long ago the node was last known to have every write. So this is the age of an `eventual` read.
+    ///
+    /// It needs no quorum. In a working cluster, it is about a second or less. A node that has not reached a leader since its
+    /// start reports the time since the last entry that it has applied, by its wall clock.
+    ///
+    /// # Errors
+    ///
+    /// `unauthorized`. A remote handle also has the errors of its connection, and `unsupported` from a server before 0.10.0.
+    pub async fn staleness(&self) -> Result<Duration, Error> {
+        call::staleness(self).await
+    }
+
+    /// Sends a read that needs a quorum and a valid token, but no permission. It counts for no quota.
+    #[doc(hidden)]
+    pub async fn check_answers(&self, timeout: Duration) -> Result<(), Error> {
+        let plan = ReadPlan::new(ReadConsistency::Leader, timeout);
+        call::write_position(self, plan).await.map(drop)
+    }
+
+    /// Fails with `not_ready` if the node has lost its cluster. Call it before you tell a client that nothing has changed.
+    #[doc(hidden)]
+    pub async fn check_has_cluster(&self) -> Result<(), Error> {
+        by_backend! { self.answering(),
+            local => local.check_has_cluster().await,
+            // The server checks the reads and the watches of a remote handle.
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits on behalf of a client. Fails with `not_ready` if the node loses its cluster first.
+    #[doc(hidden)]
+    pub async fn unless_cut_off<T>(&self, wait: impl Future<Output = T>) -> Result<T, Error> {
+        let cut_off = async {
+            loop {
+                tokio::time::sleep(CUT_OFF_WAIT_INTERVAL).await;
+                // Boxed, so that a request is small while it waits.
+                if let Err(error) = Box::pin(self.check_has_cluster()).await {
+                    return error;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            // A result that is ready counts.
+            done = wait => Ok(done),
+            error = cut_off => Err(error),
+        }
+    }
+}

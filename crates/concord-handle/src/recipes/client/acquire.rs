@@ -1,0 +1,334 @@
+//! Acquires a lock or a leadership for a client.
+//!
+//! ```text
+//!   one write: grant the lease, enter the queue ─┬─ the queue was empty ─▶ answer from the write
+//!                                                ├─ not entered ─────────▶ refuse
+//!                                                └─ behind others ─▶ wait ─▶ first, or leave
+//! ```
+//!
+//! A request with a write id or an idempotency key may have copies. They all get the reply to the same write, and so share
+//! one key. One copy may report a success while another one gives up. So a key leaves the queue only while an earlier one is
+//! still in front of it.
+
+use std::time::Duration;
+
+use concord_core::ids::{LeaseId, Revision};
+use concord_core::mutant;
+use concord_node::rates::counted_once;
+use tokio::runtime::Handle;
+
+use super::{Held, lease_of_client, unconfirmed};
+use crate::concord::new_lease::{NewLease, derived_lease_id};
+use crate::concord::retried::has_write_id;
+use crate::concord::write_id::with_write_id;
+use crate::concord::{Concord, Leased, carried};
+use crate::error::{Error, ErrorKind};
+use crate::recipes::claim::{Application, Claim};
+use crate::recipes::entrance::{self, Entered};
+use crate::recipes::guard::within;
+use crate::recipes::line::{Freshness, Holder, Line};
+use crate::txn::{Transaction, key, prefix};
+
+impl Application {
+    /// Acquires the name for a client, at once or within `wait`. Without a lease, the request grants one.
+    ///
+    /// # Errors
+    ///
+    /// `condition_failed` if another client holds the name, `lease_not_found`, and `not_ready` if the node loses its cluster.
+    /// If the lease of the client stays in the queue, the error has its token in the detail `queued`.
+    #[doc(hidden)]
+    pub async fn acquire_for_client(
+        &self,
+        wait: Duration,
+        idempotency_key: Option<&[u8]>,
+    ) -> Result<Held, Error> {
+        // With a lease of the client, a retry gets the same key anyway.
+        let idempotency_key = idempotency_key.filter(|_| self.lease.is_none());
+        let retry = match idempotency_key {
+            Some(_) => Retry::IdempotencyKey,
+            None if has_write_id() => Retry::WriteId,
+            None => Retry::None,
+        };
+        let acquire = async {
+            self.check_hold().await?;
+            let mut cleanup = Cleanup(None);
+            let Some((lease, entered)) = self.write_key(wait, idempotency_key, &mut cleanup).await? else {
+                return Err(self.held_by_another().await);
+            };
+            let queued = Queued {
+                application: self,
+                claim: self.claim_of_client(lease.id, entered.token)?,
+                lease,
+                entered,
+                retry,
+                wait,
+            };
+            // The further writes may be repeated, and after a long wait the id would be too old.
+            let outcome = with_write_id(None, Box::pin(queued.settle())).await;
+            if !outcome.as_ref().is_err_and(Error::may_have_written) {
+                cleanup.0 = None;
+            }
+            outcome
+        };
+        counted_once(acquire).await
+    }
+
+    /// Enters the queue. Returns `None` if the request does not wait, and another client is there.
+    async fn write_key(
+        &self,
+        wait: Duration,
+        idempotency_key: Option<&[u8]>,
+        cleanup: &mut Cleanup,
+    ) -> Result<Option<(Leased, Entered)>, Error> {
+        let concord = &self.concord;
+        let place = self.place.clone()?;
+        let value = self.value.clone()?;
+        let conditions = Vec::from_iter(wait.is_zero().then(|| entrance::is_empty(&place)));
+        let build = |lease| entrance::transaction(&place, "", lease, &value, &conditions);
+        if let Some(id) = self.lease {
+            let lease = lease_of_client(concord, id).await?;
+            let done = concord.draft(build(id)).await?;
+            return Ok(Entered::of(&done, id).map(|entered| (lease, entered)));
+        }
+        let id = match idempotency_key {
+            Some(name) => {
+                let caller = concord.whoami().await?.principal;
+                derived_lease_id(&[caller.as_bytes(), name, place.prefix().as_bytes(), value.bytes()])
+            }
+            None => concord.next_lease_id()?,
+        };
+        if idempotency_key.is_none() && !has_write_id() {
+            cleanup.0 = Some((concord.clone(), id));
+        }
+        let lease = NewLease {
+            id,
+            ttl: self.ttl,
+            idempotency_key,
+        };
+        let written = concord.transact_with_new_lease(lease, build).await;
+        let entered =
+            written.map(|(lease, done)| Entered::of(&done, lease.id).map(|entered| (lease, entered)));
+        let may_have_key = entered
+            .as_ref()
+            .map_or_else(Error::may_have_written, Option::is_some);
+        if !may_have_key {
+            cleanup.0 = None;
+        }
+        entered
+    }
+}
+
+/// How the store recognizes a copy of the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Retry {
+    None,
+    WriteId,
+    IdempotencyKey,
+}
+
+/// Revokes a lease when it is dropped, because no client will learn its id.
+struct Cleanup(Option<(Concord, LeaseId)>);
+
+impl Drop for Cleanup {
+    fn drop(&mut self) {
+        if let Some((concord, lease)) = self.0.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(carried(async move { concord.abandon_lease(lease).await }));
+        }
+    }
+}
+
+/// A request whose key has entered the queue.
+struct Queued<'a> {
+    application: &'a Application,
+    claim: Claim,
+    lease: Leased,
+    entered: Entered,
+    retry: Retry,
+    wait: Duration,
+}
+
+/// Where the key of a request stands.
+enum Position {
+    First,
+    /// Another client holds the name.
+    Behind(Option<Holder>),
+    Gone,
+}
+
+impl Queued<'_> {
+    fn concord(&self) -> &Concord {
+        &self.application.concord
+    }
+
+    const fn has_lease_of_client(&self) -> bool {
+        self.application.lease.is_some()
+    }
+
+    async fn settle(self) -> Result<Held, Error> {
+        if mutant!("acquire-reads-after-its-write") {
+            concord_node::rates::counted_once(async { self.concord().lease_info(self.lease.id).await })
+                .await?;
+        }
+        // The reply to a copy may be old, and its key may have ended since.
+        if self.entered.is_first && self.retry == Retry::None {
+            return Ok(self.held(self.lease));
+        }
+        match self
+            .concord()
+            .unless_cut_off(self.wait_until_first())
+            .await
+            .flatten()
+        {
+            Ok(Position::First) => self.hand_over().await,
+            Ok(Position::Gone) => Err(self.ended()),
+            Ok(Position::Behind(holder)) => self.give_up(holder).await,
+            Err(error) => Err(self.fail(error).await),
+        }
+    }
+
+    /// Returns the position after the time for which the request waits.
+    async fn wait_until_first(&self) -> Result<Position, Error> {
+        let position = self.look().await?;
+        if self.wait.is_zero() || !matches!(position, Position::Behind(_)) {
+            return Ok(position);
+        }
+        let renews = !self.has_lease_of_client();
+        let _renewals = renews.then(|| self.concord().keep_renewing(self.lease));
+        match within(self.wait, self.claim.wait_until_first()).await? {
+            Some(()) => Ok(Position::First),
+            None => self.look().await,
+        }
+    }
+
+    /// Reads the current position.
+    async fn look(&self) -> Result<Position, Error> {
+        let line = Line::read(self.concord(), self.claim.place(), Freshness::Now).await?;
+        let is_own = |holder: &Holder| holder.key == *self.claim.key() && holder.token == self.entered.token;
+        Ok(match line.holders.iter().position(is_own) {
+            Some(0) => Position::First,
+            Some(_) => Position::Behind(line.into_first()),
+            None => Position::Gone,
+        })
+    }
+
+    /// Returns the answer for a key that is the first, but was not at once.
+    async fn hand_over(&self) -> Result<Held, Error> {
+        let concord = self.concord();
+        if self.has_lease_of_client() {
+            self.update_value().await?;
+            // The client has renewed its lease meanwhile. Without an answer, the earlier deadline is still safe.
+            let found = concord.lease_info(self.lease.id).limit(1).eventual().await;
+            return Ok(self.held(found.map_or(self.lease, |found| found.lease)));
+        }
+        // The client renews the lease from now on, and gets the whole time to live for that. No quota may refuse this step.
+        let node = concord.unrestricted().unwrap_or_else(|| concord.clone());
+        match node.lease_keep_alive(self.lease.id).await {
+            Ok(lease) => Ok(self.held(lease)),
+            Err(error) if error.kind() == ErrorKind::LeaseNotFound => Err(self.ended()),
+            Err(error) => Err(unconfirmed(error)),
+        }
+    }
+
+    /// Gives the key of an earlier request the value of this one. A request without a value changes none.
+    async fn update_value(&self) -> Result<(), Error> {
+        let value = self.application.value.clone()?;
+        let Some(earlier) = &self.entered.earlier else {
+            return Ok(());
+        };
+        if earlier.value == value || value.bytes().is_empty() {
+            return Ok(());
+        }
+        // A late copy of this request must not replace a later value.
+        let is_unchanged = key(&earlier.key).mod_revision().is(earlier.mod_revision);
+        let put = key(&earlier.key).put(value).lease(self.lease.id);
+        self.concord().txn().when(is_unchanged).then(put).await.map(drop)
+    }
+
+    /// Ends a request whose time is over.
+    async fn give_up(&self, holder: Option<Holder>) -> Result<Held, Error> {
+        let refusal = self.application.held_by(holder.as_ref());
+        if self.has_lease_of_client() {
+            return Err(self.still_queued(refusal));
+        }
+        match self.leave().await.map_err(unconfirmed)? {
+            Position::First => self.hand_over().await,
+            Position::Behind(_) | Position::Gone => Err(refusal),
+        }
+    }
+
+    /// Returns the error for a wait that has failed. It is definite only if the request leaves nothing unexpected behind.
+    async fn fail(&self, error: Error) -> Error {
+        if error.kind() == ErrorKind::LeaseNotFound {
+            return self.ended_while_waiting(error);
+        }
+        let is_outage = self.concord().is_outage(&error);
+        let is_of_node = is_outage || error.kind() == ErrorKind::ShuttingDown;
+        let client_repeats = is_of_node && !self.wait.is_zero();
+        if self.has_lease_of_client() && (client_repeats || self.entered.earlier.is_some()) {
+            return self.still_queued(error);
+        }
+        if is_outage {
+            return unconfirmed(error);
+        }
+        match self.leave().await {
+            Ok(Position::Behind(_) | Position::Gone) => error,
+            Ok(Position::First) | Err(_) => unconfirmed(error),
+        }
+    }
+
+    /// Deletes the key unless it is the first one.
+    async fn leave(&self) -> Result<Position, Error> {
+        let token = self.entered.token;
+        let is_own = || key(self.claim.key()).create_revision().is(token);
+        let before = Revision::new(token.get().saturating_sub(1));
+        let queue = prefix(self.claim.place().prefix());
+        let txn = Transaction::new()
+            .when(is_own())
+            .when(queue.create_revision().is_greater_than(before))
+            .otherwise(
+                Transaction::new()
+                    .when(is_own())
+                    .then(key(self.claim.key()).delete()),
+            );
+        let send = |concord: Concord| {
+            let txn = txn.clone();
+            async move { concord.draft(txn).await }
+        };
+        Ok(match self.concord().undoing(send).await?.succeeded {
+            true => Position::First,
+            false => Position::Gone,
+        })
+    }
+
+    fn held(&self, lease: Leased) -> Held {
+        Held {
+            key: self.claim.key().clone(),
+            token: self.entered.token,
+            lease,
+        }
+    }
+
+    fn still_queued(&self, error: Error) -> Error {
+        error.with("queued", self.entered.token.get())
+    }
+
+    /// Returns the error for a key that has ended before the request could report it.
+    fn ended(&self) -> Error {
+        match self.retry {
+            // An earlier copy may have reported a success.
+            Retry::WriteId => unconfirmed(self.claim.lost_error()),
+            Retry::None | Retry::IdempotencyKey => self.ended_while_waiting(self.claim.lost_error()),
+        }
+    }
+
+    fn ended_while_waiting(&self, error: Error) -> Error {
+        if self.retry != Retry::IdempotencyKey {
+            return error;
+        }
+        let message =
+            "the request with this idempotency key has ended and holds nothing: use a new key to try again";
+        Error::new(ErrorKind::ConditionFailed, message)
+    }
+}

@@ -1,0 +1,194 @@
+//! The instances of services in the format of Prometheus's `http_sd_configs`.
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use axum::http::HeaderValue;
+use axum::http::uri::Authority;
+use concord_api::ValueBody;
+use concord_kv::recipes::Instance;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::extract::app::{App, ReadParams};
+use crate::extract::params::Query;
+use crate::respond::answer::with_body;
+use crate::respond::error::ApiResult;
+use crate::routes::docs::ReadRefusals;
+
+/// The services whose instances are targets.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct TargetsParams {
+    /// Only this service. Without it, all services that `GET /services` lists.
+    service: Option<String>,
+}
+
+/// One instance, as a group of targets.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+pub(crate) struct TargetGroup {
+    /// The address of the instance.
+    targets: Vec<String>,
+    /// The labels of the instance, with `__meta_concord_service` and `__meta_concord_instance`.
+    labels: BTreeMap<String, String>,
+}
+
+/// Lists instances as targets for the `http_sd_configs` of Prometheus.
+///
+/// The value of an instance is its address, such as `10.0.0.7:9100`, or a document with the fields `address` and `labels`.
+/// An instance without such an address is left out. The response is a bare list, as Prometheus expects it.
+#[utoipa::path(
+    get, path = "/api/v1/prometheus/targets", tag = "services",
+    params(TargetsParams, ReadParams),
+    responses(
+        (status = 200, description = "One group for each instance", body = Vec<TargetGroup>),
+        ReadRefusals))]
+pub(crate) async fn prometheus_targets(
+    app: App,
+    Query(params, common, _): Query<TargetsParams, ReadParams>,
+) -> ApiResult {
+    let before = app.concord.revision();
+    let registry = app.concord.registry().plan(app.plan(&common)?);
+    let read = async {
+        let is_named = params.service.is_some();
+        let services = match params.service {
+            Some(service) => vec![service],
+            None => registry
+                .services()
+                .await?
+                .into_iter()
+                .map(|(name, _)| name)
+                .collect(),
+        };
+        let mut groups = Vec::new();
+        for service in services {
+            let instances = match registry.instances(&service).await {
+                // Any client can write a key that begins like those of instances.
+                Err(error) if !is_named && error.kind() == concord_kv::ErrorKind::InvalidRequest => continue,
+                instances => instances?,
+            };
+            groups.extend(
+                instances
+                    .iter()
+                    .filter_map(|instance| group_of(&service, instance)),
+            );
+        }
+        Ok::<_, concord_kv::Error>(groups)
+    };
+    let groups = concord_kv::interface::counted_once(read).await?;
+    // Cannot fail, because the groups contain only text.
+    let json = serde_json::to_vec(&groups).unwrap_or_default();
+    Ok(with_body(
+        Body::from(json),
+        HeaderValue::from_static("application/json"),
+        before,
+    ))
+}
+
+fn group_of(service: &str, instance: &Instance) -> Option<TargetGroup> {
+    let value = match instance.value.as_text() {
+        // The command line registers a document as text.
+        Some(text) => serde_json::from_str(text).unwrap_or_else(|_| Json::from(text)),
+        None if instance.value.format() == concord_core::value::ValueFormat::Binary => return None,
+        None => serde_json::to_value(ValueBody::new(&instance.value)).ok()?,
+    };
+    let mut group = TargetGroup::of(&value)?;
+    group
+        .labels
+        .insert("__meta_concord_service".to_owned(), service.to_owned());
+    group
+        .labels
+        .insert("__meta_concord_instance".to_owned(), instance.instance.clone());
+    Some(group)
+}
+
+impl TargetGroup {
+    /// Returns `None` if the value has no usable address. One invalid label would make Prometheus reject all targets.
+    fn of(value: &Json) -> Option<Self> {
+        let address = value.get("address").unwrap_or(value).as_str()?.trim();
+        let labels = value
+            .get("labels")
+            .and_then(Json::as_object)
+            .into_iter()
+            .flatten();
+        let labels = labels.filter_map(|(name, value)| Some((label_name(name)?, label_value(value)?)));
+        is_address(address).then(|| Self {
+            targets: vec![address.to_owned()],
+            labels: labels.collect(),
+        })
+    }
+}
+
+/// Returns whether a text is a host, with or without a port.
+fn is_address(text: &str) -> bool {
+    let Ok(authority) = text.parse::<Authority>() else {
+        return false;
+    };
+    let has_valid_port = authority.port_u16().is_some() || authority.host() == text;
+    !authority.host().is_empty() && has_valid_port && !text.contains('@')
+}
+
+fn label_name(name: &str) -> Option<String> {
+    let starts_well = name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_');
+    let is_valid = starts_well
+        && name
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
+    is_valid.then(|| name.to_owned())
+}
+
+fn label_value(value: &Json) -> Option<String> {
+    match value {
+        Json::String(text) => Some(text.clone()),
+        Json::Number(_) | Json::Bool(_) => Some(value.to_string()),
+        Json::Null | Json::Array(_) | Json::Object(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_host_with_an_optional_port_is_an_address() {
+        for address in ["10.0.0.7:80", "[::1]:9100", "web-1.example", " web:80\n"] {
+            let group = TargetGroup::of(&json!(address)).unwrap();
+            assert_eq!(group.targets, [address.trim()]);
+        }
+        for address in [
+            "",
+            ":80",
+            "web:",
+            "web:http",
+            "web:70000",
+            "http://web:80",
+            "web/x",
+            "a b",
+            "me@web:80",
+        ] {
+            assert_eq!(TargetGroup::of(&json!(address)), None, "{address}");
+        }
+        for value in [
+            json!(80),
+            json!(null),
+            json!({"port": 80}),
+            json!({"address": 7}),
+            json!(["web:80"]),
+        ] {
+            assert_eq!(TargetGroup::of(&value), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn labels_are_text_and_invalid_ones_are_left_out() {
+        let labels =
+            json!({"zone": "a\"\n", "id": "007", "shard": 3, "new": true, "a-b": "x", "1": "x", "list": []});
+        let group = TargetGroup::of(&json!({"address": "web:80", "labels": labels})).unwrap();
+        let expected = json!({"zone": "a\"\n", "id": "007", "shard": "3", "new": "true"});
+        assert_eq!(json!(group.labels), expected);
+    }
+}
