@@ -444,6 +444,17 @@ pub(crate) struct ReadArgs {
     pub(crate) max_staleness: Option<std::time::Duration>,
 }
 
+/// The level of a read that has no revision of its own.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct LevelArgs {
+    /// The consistency of the read. The default is `leader`. `eventual` also works without a quorum.
+    #[arg(long, value_enum)]
+    pub(crate) consistency: Option<Consistency>,
+    /// Read the state of the node if it is not staler than this, for example 2s. Otherwise the read fails.
+    #[arg(long, value_parser = any_duration)]
+    pub(crate) max_staleness: Option<std::time::Duration>,
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct ReadyArgs {
     /// Retry for up to this time while the node is not ready, for example 30s.

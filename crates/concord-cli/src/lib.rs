@@ -18,6 +18,7 @@ mod temporary_file;
 mod directory;
 mod error;
 mod escape;
+mod outage;
 mod output;
 mod session;
 

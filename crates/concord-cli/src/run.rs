@@ -330,7 +330,13 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
     if let Some(directory) = &session.directory {
         directory.note_gaps(&command);
     }
-    let done = dispatch(&mut session, command, &client).await;
+    let outages = crate::outage::report(session.db.clone());
+    let done = tokio::select! {
+        biased;
+        // The reports never end.
+        done = dispatch(&mut session, command, &client) => done,
+        never = outages => match never {},
+    };
     match session.directory {
         Some(directory) => match (done, directory.close().await) {
             // The end of the guest is the cause.

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::{ClientArgs, any_duration};
+use super::{ClientArgs, LevelArgs, any_duration};
 
 /// How a lock or a leadership is held.
 #[derive(Clone, Debug, Args)]
@@ -14,9 +14,10 @@ pub(crate) struct HoldArgs {
     #[arg(long, value_parser = any_duration)]
     pub(crate) wait: Option<std::time::Duration>,
     /// How long the command and its processes may take to exit after SIGTERM, before they are killed. That applies
-    /// after the loss, and to processes that outlast the command after a signal.
-    #[arg(long, default_value = "5s", value_parser = any_duration)]
-    pub(crate) grace: std::time::Duration,
+    /// after the loss, and to processes that outlast the command after a signal. Without it, they get 5s, but only a
+    /// twentieth of the TTL if the lease cannot be renewed: the next holder must not start beside them.
+    #[arg(long, value_parser = any_duration)]
+    pub(crate) grace: Option<std::time::Duration>,
 }
 
 #[derive(Debug, Args)]
@@ -91,13 +92,21 @@ pub(crate) struct RegisterArgs {
     /// How long the instance stays registered after a crash of this process, for example 30s.
     #[arg(long, default_value = "10s")]
     pub(crate) ttl: String,
+    /// How long the command and its processes may take to exit after SIGTERM, before they are killed. That applies
+    /// after a removal of the instance, and to processes that outlast the command after a signal. Without it, 5s.
+    #[arg(long, value_parser = any_duration, requires = "command")]
+    pub(crate) grace: Option<std::time::Duration>,
+    /// A command with its arguments, after `--`. The instance is listed while it runs. At a signal, the instance is
+    /// deregistered first.
+    #[arg(last = true)]
+    pub(crate) command: Vec<std::ffi::OsString>,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegistryCommand {
-    /// Register an instance until interrupted.
+    /// Register an instance until interrupted, or while a command runs.
     Register(RegisterArgs),
     /// List the instances of a service, or all services.
     List {
@@ -107,12 +116,16 @@ pub(crate) enum RegistryCommand {
         #[arg(long, conflicts_with = "service")]
         prefix: Option<String>,
         #[command(flatten)]
+        level: LevelArgs,
+        #[command(flatten)]
         client: ClientArgs,
     },
-    /// Print the instances of a service after each change, until stopped.
+    /// Print the instances of a service, and again after changes, until stopped.
     Watch {
         /// The name of the service.
         service: String,
+        #[command(flatten)]
+        level: LevelArgs,
         #[command(flatten)]
         client: ClientArgs,
     },

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{ClientArgs, ParamArgs};
+use super::{ClientArgs, LevelArgs, ParamArgs};
 
 #[derive(Debug, Args)]
 pub(crate) struct WatchArgs {
@@ -11,7 +11,8 @@ pub(crate) struct WatchArgs {
     pub(crate) positional: Option<String>,
     #[command(flatten)]
     pub(crate) selection: SelectionArgs,
-    /// Only changes for which this expression is true, for example 'value.price > 100'.
+    /// Only changes for which this expression is true, for example 'value.price > 100'. A record that stops
+    /// matching is not reported, and neither is its later deletion.
     #[arg(long = "where", value_name = "EXPRESSION")]
     pub(crate) only_where: Option<String>,
     /// Also print the previous record.
@@ -20,9 +21,14 @@ pub(crate) struct WatchArgs {
     /// Start with this revision, if history still contains it. Without it, start with the next change.
     #[arg(long, value_name = "REVISION")]
     pub(crate) from_revision: Option<u64>,
+    /// First print each present record as a `put`. The changes follow without a gap.
+    #[arg(long, conflicts_with_all = ["from_revision", "only_where", "events"])]
+    pub(crate) initial: bool,
     /// Stop after this number of events.
     #[arg(long)]
     pub(crate) limit: Option<u64>,
+    #[command(flatten)]
+    pub(crate) level: LevelArgs,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

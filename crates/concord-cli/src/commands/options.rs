@@ -12,10 +12,11 @@ use concord_kv::{Concord, Error, Revision};
 use concord_value::JsonDocument;
 
 use crate::args::{
-    Command, Consistency, GetArgs, IdempotencyArgs, IndexCommand, LookupArgs, ParamArgs, ReadArgs, ScanArgs,
+    Command, Consistency, GetArgs, IdempotencyArgs, IndexCommand, LevelArgs, LookupArgs, ParamArgs, ReadArgs,
+    ScanArgs,
 };
 use crate::error::CliError;
-use crate::output::Out;
+use crate::output::{Out, note};
 
 /// Sets an option of a builder only if its flag is given.
 pub(super) trait Given: Sized {
@@ -66,16 +67,52 @@ impl From<Consistency> for ReadConsistency {
     }
 }
 
-impl ReadArgs {
-    pub(super) fn plan(&self, db: &Concord) -> Result<ReadPlan, Error> {
+impl LevelArgs {
+    /// Returns the options of the read.
+    pub(super) fn plan(&self, db: &Concord) -> ReadPlan {
         let default = self
             .max_staleness
             .map_or(Consistency::Leader, |_| Consistency::Eventual);
-        Ok(ReadPlan {
+        ReadPlan {
             consistency: self.consistency.unwrap_or(default).into(),
             max_staleness: self.max_staleness,
-            min_revision: revision("--min-revision", self.min_revision)?,
+            min_revision: None,
             timeout: db.request_timeout(),
+        }
+    }
+}
+
+/// Says how old the answer to an `eventual` read is, if its node is not up to date.
+pub(super) async fn note_staleness(db: &Concord, plan: ReadPlan) {
+    /// A node of a working cluster stays below this age.
+    const USUAL_MAX: Duration = Duration::from_secs(3);
+    if plan.consistency == ReadConsistency::Eventual
+        && let Ok(staleness) = db.staleness().await
+        && staleness > USUAL_MAX
+    {
+        let seconds = staleness.as_secs();
+        note(&format!(
+            "the node was last up to date {seconds} s ago, so this answer may be that old"
+        ));
+    }
+}
+
+/// Explains why a prefix that looks like a glob selects nothing.
+pub(super) fn note_star(prefix: Option<&str>) {
+    if prefix.is_some_and(|prefix| prefix.ends_with('*')) {
+        note("a prefix is no pattern, so its `*` matches only itself: leave the `*` out");
+    }
+}
+
+impl ReadArgs {
+    pub(super) fn plan(&self, db: &Concord) -> Result<ReadPlan, Error> {
+        let level = LevelArgs {
+            consistency: self.consistency,
+            max_staleness: self.max_staleness,
+        };
+        Ok(ReadPlan {
+            min_revision: revision("--min-revision", self.min_revision)?,
+            ..level.plan(db)
         })
     }
 

@@ -6,3 +6,4 @@ pub(crate) mod lease;
 mod locks;
 pub(crate) mod queue;
 pub(crate) mod registry;
+mod supervisor;

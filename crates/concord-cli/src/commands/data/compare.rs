@@ -45,11 +45,14 @@ pub(super) type Entries<'a> = LocalBoxStream<'a, Result<Entry, CliError>>;
 impl Entry {
     /// Returns whether two records have the same content.
     pub(super) fn is_like(&self, other: &Self) -> bool {
-        // JSON cannot tell all documents apart, and a document must be equal to its export.
-        let json = |entry: &Self| serde_json::to_value(ValueBody::new(&entry.value)).ok();
-        (self.expires, self.lease, self.value.format()) == (other.expires, other.lease, other.value.format())
-            && (self.value == other.value || json(self).is_some_and(|own| Some(own) == json(other)))
+        (self.expires, self.lease) == (other.expires, other.lease) && is_same_value(&self.value, &other.value)
     }
+}
+
+/// Returns whether two values have the same content. JSON cannot tell all documents apart, and a document must be equal to its export.
+pub(super) fn is_same_value(one: &Value, other: &Value) -> bool {
+    let json = |value| serde_json::to_value(ValueBody::new(value)).ok();
+    one.format() == other.format() && (one == other || json(one).is_some_and(|own| Some(own) == json(other)))
 }
 
 impl From<PutRecord> for Entry {

@@ -46,8 +46,13 @@ pub(crate) async fn get(session: &mut Session, args: &GetArgs) -> Result<(), Cli
             "--raw cannot be combined with --output json".to_owned(),
         ));
     }
-    let get = db.get(key).plan(args.read.plan(db)?);
-    let found = get.given(args.read.at(None)?, Get::revision).await?;
+    let plan = args.read.plan(db)?;
+    let found = db
+        .get(key)
+        .plan(plan)
+        .given(args.read.at(None)?, Get::revision)
+        .await?;
+    crate::commands::options::note_staleness(db, plan).await;
     let record = found
         .as_ref()
         .ok_or_else(|| no_such_key(key))?

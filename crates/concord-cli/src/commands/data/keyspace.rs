@@ -13,11 +13,13 @@ use crate::session::Session;
 /// `concord scan`
 pub(crate) async fn scan(Session { db, out, .. }: &mut Session, args: &ScanArgs) -> Result<(), CliError> {
     let start = args.start.as_deref();
+    let prefix = args.prefix.as_deref().or(args.positional.as_deref());
+    let plan = args.read.plan(db)?;
     let scan = db
         .scan()
-        .plan(args.read.plan(db)?)
+        .plan(plan)
         .limit(options::limit(args.limit, SCAN_PAGE_DEFAULT)?)
-        .given(args.prefix.as_ref().or(args.positional.as_ref()), Scan::prefix)
+        .given(prefix, Scan::prefix)
         .given(start, Scan::from)
         .given(args.end.as_ref(), |scan, end| {
             scan.between(start.unwrap_or_default(), end)
@@ -29,8 +31,13 @@ pub(crate) async fn scan(Session { db, out, .. }: &mut Session, args: &ScanArgs)
         let scan = scan.clone().given(args.read.at(cursor)?, Scan::revision);
         let cursor = cursor.map(str::parse).transpose().map_err(Error::from)?;
         let page = scan.given(cursor, Scan::cursor).await?;
+        if page.records.is_empty() {
+            options::note_star(prefix);
+        }
         let next = page.cursor.map(|cursor| cursor.to_string());
         listing.page(out, &page.records, next, page.revision, page.now)
     })
-    .await
+    .await?;
+    options::note_staleness(db, plan).await;
+    Ok(())
 }

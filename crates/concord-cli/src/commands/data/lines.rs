@@ -250,10 +250,21 @@ impl Lines {
     }
 
     /// Adds the line number to an error about an item.
-    pub(crate) fn placed(&self, mut error: ClientError) -> ClientError {
+    pub(crate) fn placed(&self, error: ClientError) -> ClientError {
+        self.placed_among(error, Some)
+    }
+
+    /// Does the same for a request with only some of the records. `record_of` returns the record of an item.
+    pub(crate) fn placed_among(
+        &self,
+        mut error: ClientError,
+        record_of: impl Fn(usize) -> Option<usize>,
+    ) -> ClientError {
         let item = error.details().get("item").and_then(serde_json::Value::as_u64);
         let item = item.and_then(|item| usize::try_from(item).ok());
-        let line = item.and_then(|item| self.places.get(item));
+        let line = item
+            .and_then(record_of)
+            .and_then(|record| self.places.get(record));
         if let (ClientError::Refused { message, .. }, Some(place)) = (&mut error, line) {
             *message = format!("{place}: {message}");
         }

@@ -10,6 +10,7 @@ mod export;
 mod plan;
 mod prune;
 mod revisions;
+mod unchanged;
 
 use std::path::Path;
 
@@ -60,7 +61,17 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
         prune.as_mut(),
     )
     .await?;
-    let Done { written, existing } = done;
+    let Done {
+        written,
+        existing,
+        unchanged,
+    } = done;
+    if unchanged > 0 {
+        let records = counted(unchanged, "record");
+        session.out.hint(&format!(
+            "the store had {records} already, and has not changed that"
+        ))?;
+    }
     let mut line = format!("wrote {}", counted(written, "record"));
     if args.if_absent {
         line += &format!(
@@ -90,6 +101,8 @@ struct Done {
     written: usize,
     /// Those that `--if-absent` has skipped.
     existing: usize,
+    /// Those of the written ones that the store had already.
+    unchanged: usize,
 }
 
 async fn write_all(
@@ -120,15 +133,13 @@ async fn write_all(
             batch.count_down();
             let sent = match args.if_absent {
                 true => send_absent(session, &batch).await,
-                false => match sender.send(session, batch.records()).await {
-                    Ok(written) => Ok(Done { written, existing: 0 }),
-                    Err(error) => Err(batch.placed(error).into()),
-                },
+                false => send_changed(session, &mut sender, &batch).await,
             };
             let sent = sent.map_err(|error| at(error, done.written, first))?;
             let count = sent.written + sent.existing;
             done.written += sent.written;
             done.existing += sent.existing;
+            done.unchanged += sent.unchanged;
             if let Some(prune) = &mut prune {
                 let kept = batch
                     .parsed()
@@ -183,7 +194,28 @@ async fn send_absent(session: &Session, batch: &Lines) -> Result<Done, CliError>
     let is_written = |result: &&StepResult| matches!(result, StepResult::Transacted(one) if one.succeeded);
     let written = results.iter().filter(is_written).count();
     let existing = batch.count().min(TXN_OPERATIONS_MAX).saturating_sub(written);
-    Ok(Done { written, existing })
+    Ok(Done {
+        written,
+        existing,
+        unchanged: 0,
+    })
+}
+
+/// Writes the first records of a batch, except those that the store has already.
+async fn send_changed(session: &Session, sender: &mut Sender, batch: &Lines) -> Result<Done, CliError> {
+    let is_unchanged = unchanged::among_first(&session.db, batch).await?;
+    let is_sent = |item: &usize| is_unchanged.get(*item) != Some(&true);
+    match sender.send(session, batch.records(), is_sent).await {
+        Ok(written) => Ok(Done {
+            written,
+            existing: 0,
+            unchanged: written - (0..written).filter(is_sent).count(),
+        }),
+        Err(error) => {
+            let item_of = |sent| (0..batch.count()).filter(is_sent).nth(sent);
+            Err(batch.placed_among(error, item_of).into())
+        }
+    }
 }
 
 /// Sends batches, and makes them smaller if a gateway or a node limits the size of requests.
@@ -203,18 +235,30 @@ impl Sender {
         count >= BATCH_ITEMS_MAX || bytes >= self.bytes_max
     }
 
-    /// Writes as many of the first records as one request can have, at least one. Returns their number.
-    async fn send(&mut self, session: &Session, records: &[String]) -> Result<usize, ClientError> {
+    /// Takes as many of the first records as one request can have, at least one, and writes those for which `is_sent` holds.
+    /// Returns how many it has taken.
+    async fn send(
+        &mut self,
+        session: &Session,
+        records: &[String],
+        is_sent: impl Fn(&usize) -> bool,
+    ) -> Result<usize, ClientError> {
         loop {
             let mut bytes = 0;
             let fitting = records.iter().take(BATCH_ITEMS_MAX).take_while(|record| {
                 bytes += record.len();
                 bytes <= self.bytes_max
             });
-            let part = records.get(..fitting.count().max(1)).unwrap_or_default();
-            let request = Request::post(BULK).body("application/json", operations(part).into());
+            let count = fitting.count().max(1);
+            let numbered = records.iter().take(count).enumerate();
+            let sent = numbered.filter(|(item, _)| is_sent(item));
+            let part: Vec<String> = sent.map(|(_, record)| record.clone()).collect();
+            if part.is_empty() {
+                return Ok(count);
+            }
+            let request = Request::post(BULK).body("application/json", operations(&part).into());
             match session.client.send(&request.idempotent(None)).await {
-                Ok(_) => return Ok(part.len()),
+                Ok(_) => return Ok(count),
                 Err(error) if part.len() > 1 && is_too_large(&error) => {
                     self.bytes_max = part.iter().map(String::len).sum::<usize>() / 2;
                 }

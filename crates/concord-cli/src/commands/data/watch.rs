@@ -1,8 +1,12 @@
 //! `concord watch`: prints changes of keys until it is stopped.
 
+use std::pin::pin;
+
+use concord_core::view::ChangeKind;
 use concord_http::json::{event_body, kinds_of};
 use concord_kv::watch::{Watch, WatchEvent, Watcher};
-use concord_kv::{Concord, Error, ErrorKind};
+use concord_kv::{Concord, Error, ErrorKind, Revision};
+use futures::TryStreamExt as _;
 
 use crate::args::{SelectionArgs, WatchArgs};
 use crate::commands::options::{self, Given as _};
@@ -19,15 +23,30 @@ pub(crate) async fn watch(Session { db, out, .. }: &mut Session, args: &WatchArg
     if left == 0 {
         return Ok(());
     }
+    options::note_star(args.positional.as_deref().or(args.selection.prefix.as_deref()));
+    if args.only_where.is_some() {
+        output::note_on_terminal(
+            "a record that stops matching --where is not reported, and neither is its deletion",
+        );
+    }
+    let plan = args.level.plan(db);
+    let mut first = requested(db, args)?.plan(plan);
+    if args.initial {
+        let revision = print_present(&first, out, &mut left).await?;
+        first = first.from_revision(revision.next());
+    }
     // A watch for all keys fails as soon as one of them is hidden, so the command can say that.
-    let (mut watcher, mut is_whole) = match requested(db, args)?.whole().await {
-        Err(error) if error.kind() == ErrorKind::Forbidden => (partial(requested(db, args)?).await?, false),
+    let (mut watcher, mut is_whole) = match first.clone().whole().await {
+        Err(error) if error.kind() == ErrorKind::Forbidden => (partial(first).await?, false),
         opened => (opened?, true),
     };
+    options::note_staleness(db, plan).await;
     while left > 0 {
         let batch = match output::next(&mut watcher).await {
             Err(error) if is_whole && error.code() == "forbidden" => {
-                let rest = requested(db, args)?.after(watcher.position());
+                let rest = requested(db, args)?
+                    .consistency(plan.consistency)
+                    .after(watcher.position());
                 (watcher, is_whole) = (partial(rest).await?, false);
                 continue;
             }
@@ -41,6 +60,28 @@ pub(crate) async fn watch(Session { db, out, .. }: &mut Session, args: &WatchArg
         out.flush()?;
     }
     Ok(())
+}
+
+/// Prints up to `left` of the records that a watch selects. Returns the revision that they show.
+async fn print_present(watch: &Watch<'_>, out: &mut Out, left: &mut usize) -> Result<Revision, CliError> {
+    let mut pages = pin!(watch.present()?);
+    let mut revision = Revision::EMPTY;
+    while let Some(page) = pages.try_next().await? {
+        revision = page.revision;
+        for record in page.records.into_iter().take(*left) {
+            *left -= 1;
+            let event = WatchEvent {
+                kind: ChangeKind::Put,
+                key: record.key.clone(),
+                revision: record.mod_revision,
+                record: Some(record),
+                previous: None,
+            };
+            print(out, &event)?;
+        }
+    }
+    out.flush()?;
+    Ok(revision)
 }
 
 fn requested<'a>(db: &'a Concord, args: &WatchArgs) -> Result<Watch<'a>, Error> {

@@ -8,6 +8,7 @@ use concord_kv::recipes::Holder;
 use serde_json::json;
 
 use super::hold::{Held, hold};
+use super::supervisor::Supervisor;
 use crate::args::{CampaignArgs, ClientArgs, ElectionCommand};
 use crate::error::CliError;
 use crate::output::records::value_cell;
@@ -19,7 +20,7 @@ pub(crate) async fn run(session: &mut Session, command: &ElectionCommand) -> Res
     let Session { db, out, .. } = session;
     match command {
         ElectionCommand::Campaign(args) => {
-            let lead = async |held: Held<'_>| lead(out, held, args).await;
+            let lead = async |job: Supervisor<'_, Held>| lead(out, job, args).await;
             hold(db, (Kind::Election, &args.name), &args.value, &args.hold, lead).await
         }
         ElectionCommand::Observe { name, .. } => {
@@ -49,15 +50,16 @@ impl ElectionCommand {
 }
 
 /// Runs the command. Without one, leads until interrupted or until the leadership is lost.
-async fn lead(out: &mut Out, mut held: Held<'_>, args: &CampaignArgs) -> Result<(), CliError> {
+async fn lead(out: &mut Out, mut job: Supervisor<'_, Held>, args: &CampaignArgs) -> Result<(), CliError> {
     if !args.command.is_empty() {
-        return held.run(&args.command, "ELECTION", args.hold.grace).await;
+        return job.run(&args.command, args.hold.grace).await;
     }
+    let held = &job.held;
     let (name, key, token) = (&args.name, held.guard.key().to_string(), held.guard.token().get());
     let won = json!({ "name": name, "key": key, "token": token, "lease": held.guard.lease().get() });
     out.answer(&won, format!("leads {name} with token {token}"))?;
     out.flush()?;
-    held.signal().await.map(|_| ())
+    job.signal().await.map(|_| ())
 }
 
 fn print(out: &mut Out, leader: Option<&Holder>) -> Result<(), CliError> {

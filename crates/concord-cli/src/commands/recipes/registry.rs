@@ -4,16 +4,21 @@ use std::pin::pin;
 use std::time::Duration;
 
 use concord_http::json::{InstancesBody, lease_body, ttl_text};
-use concord_kv::Concord;
-use concord_kv::recipes::{Instance, Registration, Registry};
+use concord_kv::recipes::{Instance, Registration};
+use concord_kv::{Concord, ErrorKind};
 use serde_json::json;
 
+use super::supervisor::{Holding, Loss, Supervisor};
 use crate::args::{ClientArgs, RegisterArgs, RegistryCommand};
+use crate::commands::options::note_staleness;
 use crate::error::CliError;
 use crate::os::Signals;
 use crate::output::records::value_cell;
 use crate::output::{self, Out, cell};
 use crate::session::Session;
+
+/// How long a signal waits for the deregistration before it reaches the command.
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `concord registry ...`
 pub(crate) async fn run(
@@ -24,13 +29,19 @@ pub(crate) async fn run(
         RegistryCommand::Register(args) => register(db, out, args).await,
         RegistryCommand::List {
             service: Some(service),
+            level,
             ..
-        } => print(out, &db.registry().instances(service).await?),
-        RegistryCommand::List { prefix, .. } => {
-            let all = db
-                .registry()
-                .services_named(prefix.as_deref().unwrap_or_default())
+        } => {
+            let instances = db.registry().plan(level.plan(db)).instances(service).await?;
+            note_staleness(db, level.plan(db)).await;
+            print(out, &instances)
+        }
+        RegistryCommand::List { prefix, level, .. } => {
+            let registry = db.registry().plan(level.plan(db));
+            let all = registry
+                .services_of_tenants(prefix.as_deref().unwrap_or_default(), true)
                 .await?;
+            note_staleness(db, level.plan(db)).await;
             if out.is_json() {
                 let all = all
                     .iter()
@@ -42,8 +53,9 @@ pub(crate) async fn run(
                 .map(|(name, count)| vec![cell(name), count.to_string()]);
             out.table(&["SERVICE", "INSTANCES"], rows)
         }
-        RegistryCommand::Watch { service, .. } => {
-            let mut states = pin!(db.registry().observe(service)?);
+        RegistryCommand::Watch { service, level, .. } => {
+            let mut states = pin!(db.registry().plan(level.plan(db)).observe(service)?);
+            note_staleness(db, level.plan(db)).await;
             loop {
                 print(out, &output::next(&mut states).await?)?;
                 if !out.is_json() {
@@ -65,53 +77,84 @@ impl RegistryCommand {
     }
 }
 
-/// Keeps an instance registered until interrupted. If another process has taken over the instance, the command ends.
+/// Keeps an instance registered until a signal, or while a command runs. It outlasts an outage, but not a removal.
 async fn register(db: &Concord, out: &mut Out, args: &RegisterArgs) -> Result<(), CliError> {
-    let ttl = ttl_text(&args.ttl)?;
-    let (registry, mut signals) = (db.registry().ttl(ttl), Signals::new()?);
-    let mut registration = registry
+    let registry = db.registry().ttl(ttl_text(&args.ttl)?);
+    let has_command = !args.command.is_empty();
+    let signals = if has_command {
+        Signals::for_job()?
+    } else {
+        Signals::new()?
+    };
+    let registration = registry
         .register(&args.service, &args.instance, &*args.value)
         .await?;
-    let outcome = async {
-        print_registered(db, out, &registration).await?;
-        tokio::select! {
-            biased;
-            // An interrupt has priority over a new registration.
-            _ = signals.next() => Ok(()),
-            error = keep(&registry, &mut registration, args, ttl) => Err(error),
-        }
+    // The output belongs to the command.
+    let printed = match has_command {
+        true => Ok(()),
+        false => print_registered(db, out, &registration).await,
     };
-    let outcome = outcome.await;
+    let mut held = Listed(Some(registration));
+    let mut supervisor = Supervisor {
+        held: &mut held,
+        signals,
+    };
+    let outcome = match printed {
+        Ok(()) if has_command => supervisor.run(&args.command, args.grace).await,
+        Ok(()) => supervisor.signal().await.map(drop),
+        Err(error) => Err(error),
+    };
     // If this fails, the instance disappears when its lease expires.
-    outcome.and(registration.deregister().await.map_err(CliError::from))
+    match held.0 {
+        Some(registration) => outcome.and(registration.deregister().await.map_err(CliError::from)),
+        None => outcome,
+    }
 }
 
-/// A registration outlasts an outage by itself, but ends with the deletion of its key. Registers again in that case,
-/// until another process has the instance.
-async fn keep(
-    registry: &Registry,
-    registration: &mut Registration,
-    args: &RegisterArgs,
-    ttl: Duration,
-) -> CliError {
-    loop {
+/// The registration of this process, until it has deregistered the instance.
+#[derive(Debug)]
+struct Listed(Option<Registration>);
+
+impl Holding for Listed {
+    fn variables(&self) -> Vec<(String, String)> {
+        let facts = self
+            .0
+            .iter()
+            .flat_map(|it| [("SERVICE", it.service()), ("INSTANCE", it.instance())]);
+        facts
+            .map(|(fact, value)| (format!("CONCORD_REGISTRY_{fact}"), value.to_owned()))
+            .collect()
+    }
+
+    async fn lost(&self) -> Loss {
+        let Some(registration) = &self.0 else {
+            return std::future::pending().await;
+        };
         registration.ended().await;
-        // A process that takes over deletes the key before it writes its own.
-        tokio::time::sleep(ttl / 3).await;
-        match registry.instances(&args.service).await {
-            Ok(all) if all.iter().any(|one| one.instance == args.instance) => {
-                let message = format!("another process has registered `{}`", args.instance);
-                return CliError::request("lease_not_found", message);
+        let error = match registration.check() {
+            Err(error) if error.kind() != ErrorKind::ConditionFailed => error.into(),
+            Ok(()) | Err(_) => {
+                let instance = registration.instance();
+                let message = format!("another process has registered `{instance}`, or has removed it");
+                CliError::request("lease_not_found", message)
             }
-            Ok(_) => {}
-            Err(error) => return error.into(),
+        };
+        Loss {
+            error,
+            time_left: None,
         }
-        if let Ok(again) = registry
-            .register(&args.service, &args.instance, &*args.value)
-            .await
-        {
-            *registration = again;
+    }
+
+    async fn job_ends(&mut self) {
+        let Some(registration) = self.0.take() else { return };
+        let done = tokio::time::timeout(DEREGISTER_TIMEOUT, registration.deregister()).await;
+        if !matches!(done, Ok(Ok(()))) {
+            output::note("cannot deregister the instance now: it disappears after its TTL");
         }
+    }
+
+    fn while_rest_runs(&self) -> String {
+        "the command has exited, but processes that it started still run".to_owned()
     }
 }
 

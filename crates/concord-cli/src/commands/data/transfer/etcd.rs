@@ -254,7 +254,7 @@ impl Import<'_> {
         let mut attempt = 1;
         while !self.batch.is_empty() {
             self.grant(&leases).await?;
-            match self.sender.send(self.session, &self.batch).await {
+            match self.sender.send(self.session, &self.batch, |_| true).await {
                 Ok(count) => {
                     self.batch.drain(..count);
                     self.written += count as u64;

@@ -38,6 +38,9 @@ pub(crate) async fn export(Session { db, out, .. }: &mut Session, args: &ExportA
     );
     let (mut pages, mut left_out) = (pin!(scan.pages()), 0_u64);
     while let Some(page) = pages.try_next().await? {
+        if page.records.is_empty() {
+            options::note_star(prefix);
+        }
         for record in &page.records {
             if record.lease.is_some() && !args.with_leases {
                 left_out += 1;

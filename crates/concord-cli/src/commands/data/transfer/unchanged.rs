@@ -1,0 +1,50 @@
+//! Finds the records of an import that the store has already. They keep their revisions, so no watcher fires for them.
+//!
+//! Leaving a record out is like writing it at the moment of the read. So a change of another client cannot get lost.
+
+use std::collections::HashMap;
+
+use concord_core::limits::BATCH_ITEMS_MAX;
+use concord_http::json::PutRecord;
+use concord_kv::read::Entry;
+use concord_kv::{Concord, Error, ErrorKind};
+
+use crate::commands::data::compare::is_same_value;
+use crate::commands::data::lines::Lines;
+
+/// Returns for each of the first records whether writing it would change nothing but its revision.
+pub(super) async fn among_first(db: &Concord, batch: &Lines) -> Result<Vec<bool>, Error> {
+    // The write reports an invalid record, with its line.
+    let records: Vec<PutRecord> = batch
+        .parsed()
+        .take(BATCH_ITEMS_MAX)
+        .map_while(Result::ok)
+        .collect();
+    let stored = match db.get_many(records.iter().map(|record| &record.key)).await {
+        Ok(stored) => stored.data,
+        // The token may only write, a key is invalid, or the stored values are far larger than the new ones.
+        Err(error) if is_about_keys(&error) => return Ok(Vec::new()),
+        Err(error) => return Err(error),
+    };
+    // An earlier record of the same key may change it, so the later one must be written too.
+    let mut is_equal_so_far = HashMap::new();
+    let equal = records.iter().zip(&stored).map(|(record, stored)| {
+        let all_equal = is_equal_so_far.entry(&record.key).or_insert(true);
+        *all_equal &= stored.as_ref().is_some_and(|stored| is_equal(record, stored));
+        *all_equal
+    });
+    Ok(equal.collect())
+}
+
+fn is_about_keys(error: &Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::Forbidden | ErrorKind::InvalidKey | ErrorKind::BatchTooLarge | ErrorKind::RateLimited
+    )
+}
+
+/// A record with a TTL is never equal, because its write sets a new deadline.
+fn is_equal(record: &PutRecord, stored: &Entry) -> bool {
+    let has_deadline = record.ttl.is_some() || stored.expires_at().is_some();
+    !has_deadline && record.lease == stored.lease() && is_same_value(&record.value, &stored.to_value())
+}
