@@ -22,6 +22,7 @@ pub mod answers;
 pub mod elections;
 pub mod guards;
 pub mod indexes;
+pub mod interfaces;
 pub mod leases;
 pub mod ledger;
 pub mod linearizability;

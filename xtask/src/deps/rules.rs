@@ -187,6 +187,8 @@ const OURS: [(&str, &[&str]); 29] = [
             "concord-remote",
             "concord-handle",
             "concord-kv",
+            "concord-listener",
+            "concord-http",
         ],
     ),
     ("xtask", &["concord-launch"]),

@@ -14,6 +14,7 @@ pub(super) const TESTS: &[&str] = &[
     "cli::jobs::",
     "cli::leases::",
     "cli::locked_jobs::no_process_outlives_a_signal_or_the_lock",
+    "cli::outages::",
     "cli::programs::",
     "cli::recipes::",
     "cli::reference::",
@@ -126,6 +127,7 @@ pub(super) const TESTS: &[&str] = &[
     "i29_no_job_is_lost_and_none_completes_twice_during_faults",
     "slow_disks_end_no_service",
     "the_instances_survive_each_outage",
+    "clients_of_the_http_routes_contend_under_faults",
     "transactions_of_both_handles_are_serializable_during_faults",
 ];
 

@@ -4,11 +4,14 @@
 //! A handle runs on the machine of a seat, so the faults of the network also delay and lose its calls and their answers.
 //! Besides, the link cuts some calls after the node has answered, and some watches between two batches.
 
+mod routes;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_http::GuestRoutes;
 use concord_kv::interface::{Caller, answer_call};
 use concord_kv::{Concord, Error};
 use concord_raft::ports::Entropy as _;
@@ -38,13 +41,20 @@ struct Server {
     node: Concord,
     runtime: Handle,
     calls: Vec<mpsc::Sender<Travelling>>,
+    /// The HTTP routes for each token. They are built at their first use.
+    routes: BTreeMap<Option<String>, GuestRoutes>,
 }
 
 impl Servers {
     /// Adds a node. Must be called inside its runtime.
     pub(crate) fn attach(&self, seat: usize, node: Concord) {
-        let (runtime, calls) = (Handle::current(), Vec::new());
-        self.0.lock().insert(seat, Server { node, runtime, calls });
+        let server = Server {
+            node,
+            runtime: Handle::current(),
+            calls: Vec::new(),
+            routes: BTreeMap::new(),
+        };
+        self.0.lock().insert(seat, server);
     }
 
     /// Removes a node. Its calls end when the result is dropped. Do that after its runtime has ended, because a runtime

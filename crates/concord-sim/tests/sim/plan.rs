@@ -37,6 +37,10 @@ const OUTAGES_AT: u64 = 22;
 /// With this one, followers ask deposed leaders for read indexes.
 const DEPOSED_LEADERS_AT: u64 = 28;
 
+/// One of this many seeds has clients of the HTTP routes: the one with the remainder [`HTTP_AT`].
+const HTTP_EVERY: u64 = 64;
+const HTTP_AT: u64 = 20;
+
 /// The shortest maximum pause of a client whose node is alone.
 const SINGLE_NODE_THINK_MS: u64 = 50;
 
@@ -425,8 +429,20 @@ impl Plan {
             _ if self.seed % REPLICAS_EVERY == DEPLOYS_AT => self.deploy(),
             _ if self.seed % REPLICAS_EVERY == OUTAGES_AT => self.have_outage(),
             _ if self.seed % REPLICAS_EVERY == DEPOSED_LEADERS_AT => self.depose_leaders(),
+            _ if self.seed % HTTP_EVERY == HTTP_AT => self.add_http(),
             _ => {}
         }
+    }
+
+    /// Lets clients of the HTTP routes contend with those of handles. A third of these runs begin with the last release.
+    fn add_http(&mut self) {
+        (self.nodes, self.spares, self.clients_per_node) = (3, 0, 1);
+        self.faults.retain(|fault| *fault != Fault::Remove);
+        self.faults.push(Fault::IsolateLeader);
+        (self.rolling, self.old_version) = (self.seed / HTTP_EVERY % 3 == 1, LAST_RELEASED);
+        self.workload.featured = false;
+        (self.workload.has_http, self.workload.has_election) = (true, false);
+        (self.workload.patience, self.workload.think_ms) = (Duration::from_secs(1), 400);
     }
 
     /// Lets two read replicas join three voters at the start. They have clients, and meet all faults except removals.

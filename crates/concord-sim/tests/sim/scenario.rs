@@ -19,8 +19,8 @@ use crate::plan::Plan;
 use crate::slow;
 use crate::trace::Trace;
 use crate::workload::jobs::JOBS;
-use crate::workload::replica;
 use crate::workload::transactions::TABLES;
+use crate::workload::{http, replica};
 use crate::world::World;
 
 /// How long the cluster may take to form, and to serve again after all faults have ended.
@@ -115,6 +115,10 @@ fn run_phases(world: &mut World) -> Result<(), String> {
     world.run_until("all are the newest machine", LIVENESS_BOUND, |world| {
         world.is_raised()
     })?;
+    if world.plan().workload.has_http {
+        world.cut_one_off()?;
+        recover(world)?;
+    }
     // First with clients and without faults, then without clients.
     world.run_for(CALM)?;
     use_all_nodes(world)?;
@@ -281,7 +285,8 @@ fn check_requests(world: &World) -> Result<(), String> {
         let compared = stream.check(&format!("of node {seat} {kind}"), &ledger)?;
         trace.mark_times("watch: event compared", compared);
     }
-    let counts = answers::check_beside(&[LOCK, FENCED, ELECTION, TABLES, JOBS], &requests, &ledger)?;
+    let unrecorded = [[LOCK, FENCED, ELECTION, TABLES, JOBS].as_slice(), &http::KEYS].concat();
+    let counts = answers::check_beside(&unrecorded, &requests, &ledger)?;
     let ended = leases::check(&requests, &ledger, &clock)?;
     let in_time = if world.keeps_leases() {
         leases::check_in_time(&requests, &ledger, &seen_ms)?
@@ -297,6 +302,9 @@ fn check_requests(world: &World) -> Result<(), String> {
     );
     let clocks_jump = world.plan().faults.contains(&crate::plan::Fault::ClockJump);
     trace.mark_times("checked: job", clients.jobs.lock().check(&ledger, clocks_jump)?);
+    let experience = clients.experience.lock();
+    trace.mark_times("checked: definite refusal", experience.check_refusals(&ledger)?);
+    trace.mark_times("checked: client learned of its cut", experience.check_cuts()?);
     for limited in &world.limited {
         trace.mark_times("checked: quota used up", quotas::check(limited, &ledger)?);
         let writes = clients

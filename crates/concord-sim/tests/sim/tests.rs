@@ -268,6 +268,26 @@ fn a_deposed_leader_confirms_no_read_of_a_follower() {
     }
 }
 
+/// I38: one holder at a time, no trace of a refusal, and no silence after a cut. The second run has an upgrade.
+#[test]
+fn clients_of_the_http_routes_contend_under_faults() {
+    let mut totals = Totals::default();
+    let plans = (0..).map(Plan::from_seed).filter(|plan| plan.workload.has_http);
+    for plan in plans.take(2) {
+        totals.add(&scenario::run(plan).unwrap_or_else(|violation| panic!("{violation}")));
+    }
+    totals.conclude();
+    for mark in [
+        "http: name acquired",
+        "http: retry succeeded",
+        "http: rate limited",
+        "checked: definite refusal",
+        "checked: client learned of its cut",
+    ] {
+        assert!(totals.marks.get(mark) > Some(&0), "{mark} never happened");
+    }
+}
+
 /// I14, I26: the first seed of each outage.
 #[test]
 fn the_instances_survive_each_outage() {

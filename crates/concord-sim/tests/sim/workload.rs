@@ -4,6 +4,7 @@
 mod crowds;
 pub(crate) mod data;
 mod guarded;
+pub(crate) mod http;
 pub(crate) mod jobs;
 mod queries;
 mod recipes;
@@ -22,6 +23,7 @@ use bytes::Bytes;
 use concord_checks::clock::Clock;
 use concord_checks::guards::Rights;
 use concord_checks::history::{Action, History};
+use concord_checks::interfaces::Experience;
 use concord_checks::random::Random;
 use concord_checks::register;
 use concord_checks::streams::Stream;
@@ -69,6 +71,8 @@ pub(crate) struct Workload {
     pub(crate) has_transactions: bool,
     /// Each node has a producer and a worker of one queue.
     pub(crate) has_jobs: bool,
+    /// Each node has clients of the HTTP routes.
+    pub(crate) has_http: bool,
     /// How often hundreds of callers write at the same moment.
     pub(crate) crowds: u64,
 }
@@ -97,6 +101,7 @@ impl Workload {
             has_election: false,
             has_transactions: false,
             has_jobs: false,
+            has_http: false,
             crowds: 0,
         }
     }
@@ -130,6 +135,7 @@ pub(crate) struct Clients {
     pub(crate) rights: Arc<Mutex<Rights>>,
     pub(crate) transactions: Arc<Mutex<transactions::Outcomes>>,
     pub(crate) jobs: Arc<Mutex<jobs::Enqueued>>,
+    pub(crate) experience: Arc<Mutex<Experience>>,
 }
 
 /// One client. It runs in the process of a node, and ends with it.
@@ -205,6 +211,7 @@ impl Clients {
             rights: Arc::default(),
             transactions: Arc::default(),
             jobs: Arc::default(),
+            experience: Arc::default(),
         }
     }
 
@@ -298,6 +305,9 @@ impl Client {
         spawn(queues, &|client, random| client.run_worker(random).boxed());
         for kind in watchers::kinds(self.seat) {
             spawn(1, &|client, random| client.run_watcher(kind, random).boxed());
+        }
+        if workload.has_http {
+            http::Http::start(self, link, random);
         }
     }
 

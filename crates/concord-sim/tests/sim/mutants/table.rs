@@ -654,4 +654,24 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "one race in the bucket gives two clusters",
         "Concord 0.5",
     ),
+    mutant(
+        "cut-off-node-keeps-clients-waiting",
+        "a node without its cluster tells polls and observers that nothing has changed",
+        "Concord 0.9",
+    ),
+    mutant(
+        "own-key-counts-as-the-holder",
+        "a client that only waits is told that it holds the lock",
+        "Concord 0.9",
+    ),
+    mutant(
+        "acquire-reads-after-its-write",
+        "a request that is refused for its rate holds the lock",
+        "Concord 0.9",
+    ),
+    mutant(
+        "release-ends-an-unused-lease",
+        "a release ends the lease with which its client has just acquired another lock",
+        "Concord 0.9",
+    ),
 ];

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use concord_checks::interfaces::CUT_OFF_BOUND_MS;
 use concord_raft::status::{NodeStatus, Role};
 
 use super::{Later, World};
@@ -20,6 +21,17 @@ impl World {
             let fault = *self.random.pick(&self.plan.faults);
             self.inject(fault);
         }
+        Ok(())
+    }
+
+    /// Cuts one node off for longer than it may keep its clients waiting.
+    pub(crate) fn cut_one_off(&mut self) -> Result<(), String> {
+        let (victim, began_ms) = (self.random.index(self.seats.len()), self.now_ms);
+        self.cut_off(&[victim]);
+        self.run_for(Duration::from_millis(CUT_OFF_BOUND_MS + 2_500))?;
+        let cut = (victim, began_ms..self.now_ms);
+        self.clients.experience.lock().cuts.push(cut);
+        self.network.heal();
         Ok(())
     }
 
