@@ -62,7 +62,7 @@ mod traces;
 mod txns;
 mod undo;
 mod watches;
-mod wire;
+pub(crate) mod wire;
 mod write_ids;
 
 /// A client for plain HTTP. The library needs a TLS configuration even so.

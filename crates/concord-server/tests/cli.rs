@@ -25,6 +25,7 @@ mod locked_jobs;
 mod log;
 mod login;
 mod mistakes;
+mod outages;
 mod programs;
 mod queues;
 mod readiness;

@@ -126,3 +126,54 @@ fn a_lookup_that_cannot_be_checked_is_false() {
         assert_eq!(succeeds(&mut log, &request), event == "other key", "{event}");
     }
 }
+
+/// Returns a transaction that grants lease 7, and attaches these keys to it.
+fn granting(keys: &[&str]) -> Bytes {
+    let put = |name: &&str| Operation::Put {
+        item: PutItem {
+            key: key(name),
+            value: Value::text("v").into(),
+            lifetime: Lifetime::Lease(LeaseId::new(7)),
+        },
+        return_previous: false,
+    };
+    let mut request = Request::from(Command::Txn(Txn {
+        success: keys.iter().map(put).collect(),
+        ..Txn::default()
+    }));
+    request.extension = Some(Box::new(Extension::granting(LeaseId::new(7), Millis::new(5_000))));
+    request.to_bytes()
+}
+
+#[test]
+fn a_grant_in_a_transaction_keeps_its_bytes_and_needs_the_tenth_version() {
+    let bytes = granting(&["a"]);
+    assert_eq!(format!("{bytes:x}"), "BYTES");
+    assert_eq!(Request::decode(&bytes).unwrap().to_bytes(), bytes);
+    assert_eq!(Store::needs(&bytes), MachineVersion::TENTH);
+    assert!((0..bytes.len()).all(|cut| Request::decode(&bytes.slice(..cut)).is_err()));
+    let mut log = indexed(MachineVersion::NINTH, "t:");
+    let replies = log.bytes(vec![bytes]);
+    assert!(matches!(
+        replies[..],
+        [Reply::Rejected(Rejection::Unsupported { version: 10, .. })]
+    ));
+    assert_eq!(log.view().lease_count(), 0);
+}
+
+#[test]
+fn the_lease_of_a_transaction_ends_with_its_last_key_also_after_a_snapshot() {
+    let mut log = indexed(MachineVersion::TENTH, "t:");
+    log.bytes(vec![granting(&[])]);
+    assert_eq!(log.view().lease_count(), 0);
+    log.bytes(vec![granting(&["a", "b"])]);
+    let again = log.bytes(vec![granting(&["c"])]);
+    assert!(matches!(again[..], [Reply::Rejected(_)]), "the id is in use");
+    log.store = restored(&log.view());
+    log.delete("a");
+    assert_eq!(log.view().lease_count(), 1);
+    log.put("b", "without a lease");
+    assert_eq!(log.view().lease_count(), 0);
+    assert_eq!(text(&log.view(), "b").as_deref(), Some("without a lease"));
+    assert_eq!(invariants::check(&log.store), Ok(()));
+}

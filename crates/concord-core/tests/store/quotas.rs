@@ -78,6 +78,26 @@ fn of_tenant(tenant: &'static str, command: Command) -> Command {
     }
 }
 
+#[test]
+fn from_the_tenth_version_a_timely_renewal_passes_a_spent_rate() {
+    for (version, passes) in [(MachineVersion::NINTH, false), (MachineVersion::TENTH, true)] {
+        let mut log = Log::new();
+        log.bytes(vec![ClusterVersion::known(version).unwrap().raise()]);
+        limit(&mut log, "a", ops(1));
+        let (lease, ttl) = (LeaseId::new(7), Millis::new(8_000));
+        let mut is_applied = |clock, command| {
+            log.tick(clock);
+            !matches!(log.run(of_tenant("a", command)), Reply::Rejected(_))
+        };
+        let renew = || Command::LeaseKeepAlive { lease };
+        assert!(is_applied(1_000, Command::LeaseGrant { lease, ttl }));
+        assert!(!is_applied(1_999, renew()), "an early renewal counts");
+        assert!(is_applied(2_000, put_command("a:k", "v")));
+        assert_eq!(is_applied(2_000, renew()), passes);
+        assert!(!is_applied(2_000, renew()), "a flood is bounded");
+    }
+}
+
 /// I24: replicas of earlier releases grant every lease, so the quota begins with machine version 4.
 #[test]
 fn leases_count_for_their_tenant_from_the_fourth_version_until_they_end() {

@@ -32,7 +32,7 @@ async fn get(db: &Concord, path: &str) -> (u16, Value) {
 }
 
 /// The operations of [`change_everything`], in its order.
-const OPERATIONS: [&str; 23] = [
+const OPERATIONS: [&str; 22] = [
     "put",
     "put",
     "increment",
@@ -46,7 +46,6 @@ const OPERATIONS: [&str; 23] = [
     "create_subscription",
     "delete_subscription",
     "lease_grant",
-    "lease_keep_alive",
     "lease_revoke",
     "delete_where",
     "delete_many",
@@ -115,15 +114,36 @@ async fn every_write_and_every_change_of_the_cluster_leaves_a_line() {
     assert_eq!(events[0]["principal"]["kind"], "embedder");
     assert_eq!(events[0]["metadata"]["ttl_ms"], 60_000);
     assert_eq!(events[4]["keys"]["count"], 2);
-    assert_eq!(events[15]["range"]["start"], "m:");
-    assert_eq!(events[21]["metadata"]["address"], "127.0.0.1:1");
-    assert_ne!(events[21]["result"], "ok");
-    assert_eq!(events[22]["result"], "invalid_value");
+    assert_eq!(events[14]["range"]["start"], "m:");
+    assert_eq!(events[20]["metadata"]["address"], "127.0.0.1:1");
+    assert_ne!(events[20]["result"], "ok");
+    assert_eq!(events[21]["result"], "invalid_value");
     assert!(events.iter().all(|line| line["node"] == db.node_id().get()));
     let text = serde_json::to_string(&events).unwrap();
     assert!(!text.contains("CANARY"), "no value is in any line");
     assert!(db.audit().verify().await.unwrap().intact);
     db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_renewal_has_a_line_only_if_it_fails_or_reads_have_lines() {
+    for (log_reads, expected) in [
+        (false, ["lease_not_found"].as_slice()),
+        (true, &["ok", "lease_not_found"]),
+    ] {
+        let (dir, mut audit) = (tempfile::tempdir().unwrap(), AuditConfig::new());
+        audit.log_reads = log_reads;
+        let db = Concord::open(Config::at(dir.path()).audit(audit)).await.unwrap();
+        let lease = db.lease_grant(Duration::from_secs(300)).await.unwrap().id;
+        db.lease_keep_alive(lease).await.unwrap();
+        db.lease_revoke(lease).await.unwrap();
+        db.lease_keep_alive(lease).await.unwrap_err();
+        let mut renewals = lines(&db).await;
+        renewals.retain(|line| line["operation"] == "lease_keep_alive");
+        let results: Vec<_> = renewals.iter().map(|line| &line["result"]).collect();
+        assert_eq!(results, expected);
+        db.shutdown().await.unwrap();
+    }
 }
 
 /// Every interface reports an unreadable log as `audit_failed`. The store continues to work.

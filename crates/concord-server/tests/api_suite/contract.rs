@@ -115,6 +115,7 @@ const PROMISED: &[&str] = &[
     "get /api/v1/queues/{name}/dead",
     "post /api/v1/queues/{name}/dead/{id}/retry",
     "delete /api/v1/queues/{name}/dead/{id}",
+    "get /api/v1/prometheus/targets",
     "get /api/v1/services",
     "get /api/v1/services/{service}",
     "get /api/v1/services/{service}/observe",

@@ -1,7 +1,9 @@
 //! Recipes: what several processes agree on by the store.
 
 pub(crate) mod changes;
+mod contention;
 pub(crate) mod counted;
+mod discovery;
 pub(crate) mod elections;
 pub(crate) mod failover;
 mod http;

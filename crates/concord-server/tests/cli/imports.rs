@@ -201,3 +201,30 @@ async fn an_input_that_no_request_can_hold_is_too_large() {
         fails(node, &["txn", "--file", path], 4, "value_too_large");
     }
 }
+
+#[tokio::test]
+async fn a_second_import_writes_only_what_differs() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let import = |text: &str| {
+        let done = run_with_input(node, &["import", "-", "--format", "env"], text.as_bytes());
+        assert!(done.status.success(), "{done:?}");
+    };
+    let revisions = || {
+        ["A", "B", "C"].map(|key| {
+            let record: Value = serde_json::from_str(&ok(node, &["get", key, "--output", "json"])).unwrap();
+            record["mod_revision"].as_u64().unwrap()
+        })
+    };
+    ok(node, &["put", "C", "3", "--ttl", "1h"]);
+    import("A=1\nB=2\nC=3\n");
+    assert_eq!(revisions(), [3; 3], "a deadline is a difference");
+    import("A=1\nB=2\nC=3\n");
+    assert_eq!(revisions(), [3; 3]);
+    for _ in 0..2 {
+        import("A=1\nB=wrong\nC=3\n");
+        assert_eq!(revisions(), [3, 4, 3]);
+    }
+    ok(node, &["revert", "4", "--yes"]);
+    assert_eq!(ok(node, &["get", "B"]), "2\n");
+}

@@ -284,30 +284,78 @@ async fn instances_are_registered_while_the_command_runs() {
 }
 
 #[tokio::test]
-async fn a_deleted_instance_is_registered_again_until_another_process_has_it() {
+async fn a_removed_or_replaced_instance_does_not_return() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
-    let mut first = Running::start(
-        node,
-        &["registry", "register", "web", "one", "first", "--ttl", "3s"],
-    );
-    assert_ne!(first.line(), "");
-    assert_ne!(ok(node, &["delete", "service:web#one"]), "nothing to delete\n");
-    eventually("it is registered again", async || {
-        ok(node, &["registry", "list", "web"])
-            .contains("first")
-            .then_some(())
-    })
-    .await;
-    let mut second = Running::start(
-        node,
-        &["registry", "register", "web", "one", "second", "--ttl", "1h"],
-    );
-    assert_ne!(second.line(), "");
+    let start = |value: &str| {
+        let mut process = Running::start(
+            node,
+            &["registry", "register", "web", "one", value, "--ttl", "1h"],
+        );
+        assert_ne!(process.line(), "");
+        process
+    };
+    let (mut first, mut second) = (start("first"), start("second"));
     assert_eq!(first.exit_code().await, Some(3));
     assert!(ok(node, &["registry", "list", "web"]).contains("second"));
-    second.signal(Signal::TERM);
-    assert_eq!(second.exit_code().await, Some(0));
+    assert_ne!(ok(node, &["delete", "service:web#one"]), "nothing to delete\n");
+    assert_eq!(second.exit_code().await, Some(3));
+    assert_eq!(
+        shown(node, "services/web").await["instances"],
+        serde_json::json!([])
+    );
+}
+
+#[tokio::test]
+async fn a_registered_command_is_listed_while_it_runs_and_gets_a_signal_afterwards() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let program = concord().get_program().to_str().unwrap().to_owned();
+    let start = |script: &str| {
+        let words = ["registry", "register", "web", "one", "a:1", "--ttl", "1h", "--"];
+        Running::start(node, &[&words[..], &["sh", "-c", script, &program]].concat())
+    };
+    let list = r#""$0" registry list $CONCORD_REGISTRY_SERVICE --output json"#;
+    let mut ending = start(&format!("{list} | grep -c a:1; exit 7"));
+    assert_eq!(ending.line(), "1");
+    assert_eq!(ending.exit_code().await, Some(7));
+    assert_eq!(
+        shown(node, "services/web").await["instances"],
+        serde_json::json!([])
+    );
+
+    let mut stopped = start(&format!(
+        "trap '{list} | grep -c a:1; exit 9' TERM; echo in; read line"
+    ));
+    assert_eq!(stopped.line(), "in");
+    stopped.signal(Signal::TERM);
+    assert_eq!(stopped.line(), "0", "it is deregistered first");
+    assert_eq!(stopped.exit_code().await, Some(9));
+
+    let mut removed = start("echo in; exec cat");
+    assert_eq!(removed.line(), "in");
+    ok(node, &["delete", "service:web#one"]);
+    assert_eq!(removed.exit_code().await, Some(3));
+    assert_eq!(removed.line(), "", "the command has ended");
+}
+
+#[tokio::test]
+async fn a_watch_begins_with_the_present_values() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    for (key, value) in [("app/a", "1"), ("app/a", "2"), ("other", "3")] {
+        ok(node, &["put", key, value]);
+    }
+    let words = ["watch", "app/", "--initial", "--limit", "2", "--output", "json"];
+    let mut watch = Running::start(node, &words);
+    assert!(watch.line().contains(r#""value":"2""#));
+    ok(node, &["put", "app/b", "4"]);
+    assert!(watch.line().contains(r#""value":"4""#));
+    assert_eq!(watch.exit_code().await, Some(0));
+    for command in ["scan", "export"] {
+        let output = run(node, &[command, "--prefix", "app/*"]);
+        assert!(crate::cli::stderr(&output).contains("no pattern"), "{output:?}");
+    }
 }
 
 /// A way to a node that can fall silent: then its connections stay open, and nothing comes of them any more.

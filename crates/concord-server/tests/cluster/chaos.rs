@@ -15,6 +15,8 @@
 
 mod clients;
 mod clock;
+mod contenders;
+mod cut_off;
 mod disk;
 mod faults;
 mod observer;
@@ -39,16 +41,18 @@ const FAULTS_IN_CAMPAIGN: Duration = Duration::from_secs(30);
 const SEED: u64 = 1;
 
 /// Without these, a test or a campaign proves nothing.
-const NEEDED: [&str; 5] = [
+const NEEDED: [&str; 7] = [
     "fault: SIGKILL",
     "fault: SIGSTOP",
     "write answered",
     "read answered",
     "checked: answer explained",
+    "checked: lock changed its holder",
+    "checked: definite refusal",
 ];
 
 /// Claim: the answers of all nodes have one order in time (I5, I6, I7), watchers miss no change, no lease expires before
-/// its time (I25), and after the faults every node serves again.
+/// its time (I25), a lock has one holder (I38), and after the faults every node serves again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_under_faults_keep_their_promises() {
     let _alone = alone().await;

@@ -18,11 +18,12 @@ use serde_json::Value;
 use tokio::task::JoinHandle;
 
 use super::clients::{Client, Shared};
+use super::contenders::Contenders;
 use super::faults::Victims;
 use super::observer::Leaders;
 use super::plan::{Equipment, Plan};
 use super::tally::Tally;
-use super::{verdict, watchers};
+use super::{cut_off, verdict, watchers};
 use crate::links::Links;
 use crate::process::{Cluster, Node, PATIENCE, eventually, free_address};
 
@@ -44,6 +45,7 @@ pub(super) struct Run {
     shared: Arc<Shared>,
     watches: Watches,
     leaders: Leaders,
+    contenders: Arc<Contenders>,
     clients: Vec<JoinHandle<()>>,
     /// Watchers and observers.
     others: Vec<JoinHandle<()>>,
@@ -65,6 +67,7 @@ impl Run {
         let clock = Clock::new(now_ms);
         let shared = Shared::new(plan.nodes, History::new(clock), Tally::default());
         let leaders = Leaders::default();
+        let contenders = Contenders::new(&shared, cluster.nodes.iter().map(|node| node.http).collect());
         let around = (Arc::clone(&shared), leaders.clone());
         let victims = Victims::new(cluster, links, around, equipment, random.fork());
         let mut run = Self {
@@ -73,6 +76,7 @@ impl Run {
             shared,
             watches: Watches::new(clock),
             leaders,
+            contenders,
             clients: Vec::new(),
             others: Vec::new(),
             random,
@@ -101,6 +105,7 @@ impl Run {
             self.start_client(http(&nodes, TIMEOUT), None, number);
         }
         self.start_watcher(http(&nodes, PATIENCE), "of all nodes".to_owned());
+        self.clients.extend(self.contenders.start());
     }
 
     fn start_client(&mut self, http: Http, node: Option<usize>, number: u64) {
@@ -128,6 +133,8 @@ impl Run {
         for client in self.clients.drain(..) {
             client.await.unwrap();
         }
+        cut_off::check(&self.victims).await;
+        self.victims.heal().await;
         self.use_all_nodes().await;
         let state = self.settle().await;
         // A node that has failed late has no excuse.
@@ -138,7 +145,13 @@ impl Run {
         }
         let tally = &self.shared.tally;
         tally.add("terms with a leader", self.leaders.terms());
-        let verdict = verdict::check(&self.shared.history, &self.watches, &state, tally);
+        let verdict = verdict::check(
+            &self.shared.history,
+            &self.watches,
+            &self.contenders,
+            &state,
+            tally,
+        );
         verdict.unwrap_or_else(|violation| panic!("{violation}"));
         (tally.clone(), silence)
     }

@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 
 use concord_checks::history::{Call, History, Request};
 use concord_checks::ledger::Ledger;
+use concord_checks::locks::LOCK;
 use concord_checks::watches::{State, Watches};
 use concord_checks::{answers, leases, linearizability, revisions};
 use concord_core::Command;
 
+use super::contenders::Contenders;
 use super::tally::Tally;
 
 /// Checks all answers, the changes that watchers received, and the state of the nodes at a revision.
 pub(super) fn check(
     history: &History,
     watches: &Watches,
+    contenders: &Contenders,
     (revision, last): &(u64, State),
     tally: &Tally,
 ) -> Result<(), String> {
@@ -36,7 +39,8 @@ pub(super) fn check(
         .filter(|request| has_revision(request))
         .cloned()
         .collect();
-    let counts = answers::check(&of_keys, &ledger)?;
+    let counts = answers::check_beside(&[LOCK], &of_keys, &ledger)?;
+    contenders.check(&ledger)?;
     let ended = leases::check(&requests, &ledger, &BTreeMap::new())?;
     let in_time = leases::check_in_time(&requests, &ledger, &seen_ms)?;
 

@@ -200,7 +200,7 @@ impl Client {
         let (_, bytes) = calls().find(|(known, _)| *known == name).unwrap();
         let answer = answer_call(self.local.node().unwrap().clone(), bytes.into()).await;
         // An index of the log also counts the entries that only advance the clock.
-        let follows_clock = ["write_position", "wall_clock"].contains(&name);
+        let follows_clock = ["write_position", "wall_clock", "staleness"].contains(&name);
         shown(&answer.map(|answer| (!follows_clock).then_some(answer.first)))
     }
 

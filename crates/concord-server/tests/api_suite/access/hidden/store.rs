@@ -120,12 +120,20 @@ impl Origin {
         config.backup.continuous = true;
         let db = Concord::open(config).await.unwrap();
         db.wait_until_ready(PATIENCE).await.unwrap();
-        Store { db, dir, side }
+        let tenant = db.as_principal(self.tokens[1].as_str());
+        Store {
+            db,
+            tenant,
+            dir,
+            side,
+        }
     }
 }
 
 pub(super) struct Store {
     pub(super) db: Concord,
+    /// The handle with the token of the tenant.
+    tenant: Concord,
     dir: PathBuf,
     side: u8,
 }
@@ -212,6 +220,9 @@ impl Store {
             .restore(&backup.name, RestoreOptions::default())
             .await
             .unwrap();
+        // The lease has ended with its tenant.
+        let grant = self.tenant.lease_grant(Duration::from_secs(3_600));
+        grant.id(LeaseId::new(LEASE + 1)).await.unwrap();
         lent
     }
 

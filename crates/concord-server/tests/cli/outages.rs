@@ -1,0 +1,102 @@
+//! Commands and handles while two of three nodes are dead.
+
+use std::time::Duration;
+
+use concord_server::Concord;
+use concord_server::client::Request;
+use concord_server::mirror::Status;
+use futures::TryStreamExt as _;
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::recipes::{Running, shown};
+use super::{ok, stderr, stdout};
+use crate::process::{Cluster, PATIENCE, eventually, retry, run};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_command_reports_an_outage_and_outlasts_it() {
+    let mut cluster = Cluster::start(3).await;
+    let lock = Request::post("/api/v1/locks/job").json(&json!({"ttl": "1h"}));
+    let held: serde_json::Value = cluster.client().send(&lock).await.unwrap().data().unwrap();
+    let words = ["lock", "job", "--ttl", "3s", "--", "echo", "in"];
+    let mut waiting = Running::start(&cluster.nodes[0], &words);
+    eventually("it waits", async || {
+        (shown(&cluster.nodes[0], "locks/job").await["waiting"] != json!([])).then_some(())
+    })
+    .await;
+    cluster.node(2).kill();
+    cluster.node(3).kill();
+    let mut notes = std::iter::repeat_with(|| waiting.error_line()).take_while(|line| !line.is_empty());
+    assert!(notes.any(|line| line.contains("has not answered for")));
+    cluster.start_all();
+    cluster.ready().await;
+    let release = Request::delete("/api/v1/locks/job").query("lease", Some(&held["lease"]));
+    let (release, client) = (release.idempotent(None), cluster.client());
+    retry("the release", async || client.send(&release).await).await;
+    assert_eq!(waiting.line(), "in");
+    assert_eq!(waiting.exit_code().await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_process_gets_services_and_settings_from_a_restarted_node_and_catches_up() {
+    let mut cluster = Cluster::start(3).await;
+    let register = |name: &str| {
+        Request::put(format!("/api/v1/services/web/instances/{name}"))
+            .json(&json!({"value": name, "ttl": "1h"}))
+    };
+    let client = cluster.nodes[0].client();
+    client.send(&register("first:1")).await.unwrap();
+    ok(&cluster.nodes[0], &["put", "app:pool", "8", "--json"]);
+    for id in [2, 3, 1] {
+        cluster.node(id).kill();
+    }
+    cluster.node(1).start();
+    let node = &cluster.nodes[0];
+    let db = Concord::connect([node.http.to_string()]).unwrap();
+    let instances = retry("the node answers", async || {
+        db.registry().eventual().instances("web").await
+    })
+    .await;
+    assert_eq!(instances.len(), 1);
+    assert!(db.staleness().await.unwrap() > Duration::ZERO);
+    let settings = db.mirror::<u32>("app:").eventual().await.unwrap();
+    assert_eq!(settings.get("pool").unwrap(), Some(8));
+    assert!(matches!(settings.status(), Status::Stale(_)));
+    let mut lists = Box::pin(db.registry().eventual().observe("web").unwrap());
+    assert_eq!(lists.try_next().await.unwrap().unwrap().len(), 1);
+
+    let listed = run(node, &["registry", "list", "web", "--consistency", "eventual"]);
+    assert!(stdout(&listed).contains("first:1"), "{listed:?}");
+    let refused = run(node, &["registry", "list", "web", "--timeout", "1s"]);
+    assert!(
+        !refused.status.success(),
+        "the default needs a quorum: {}",
+        stderr(&refused)
+    );
+    let eventual = ["--consistency", "eventual", "--output", "json"];
+    let mut services = Running::start(node, &[&["registry", "watch", "web"], &eventual[..]].concat());
+    let mut values = Running::start(node, &[&["watch", "app:", "--initial"], &eventual[..]].concat());
+    assert!(services.line().contains("first:1"));
+    assert!(values.line().contains(r#""value":8"#));
+
+    cluster.start_all();
+    cluster.ready().await;
+    retry("a registration", async || {
+        client.send(&register("second:2")).await
+    })
+    .await;
+    retry("a write", async || db.table::<u32>("app:").put("pool", &9).await).await;
+    assert!(services.line().contains("second:2"));
+    assert!(values.line().contains(r#""value":9"#));
+    let list = tokio::time::timeout(PATIENCE, lists.try_next()).await;
+    assert_eq!(list.unwrap().unwrap().unwrap().len(), 2);
+    eventually("the mirror is current", async || {
+        let is_current = matches!(settings.status(), Status::Current);
+        (is_current && settings.get("pool").unwrap() == Some(9)).then_some(())
+    })
+    .await;
+    for mut command in [services, values] {
+        command.signal(Signal::KILL);
+        command.exit_code().await;
+    }
+}
