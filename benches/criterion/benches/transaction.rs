@@ -1,5 +1,5 @@
 //! A transfer between two rows on one embedded node: as a closure, as a hand-written compare and swap, and with 64 tasks
-//! on 10 rows. Budgets are in docs/reference/performance.md.
+//! on 10 rows. Budgets are in benches/README.md.
 //!
 //! The disk is that of `CONCORD_BENCH_DIR`, by default of the target directory.
 

@@ -1,6 +1,6 @@
 //! Jobs and schedules: work that any instance of a program does later. See [`Concord::queue`].
 //!
-//! They are built from keys, leases, transactions and watches. `docs/reference/keys.md` describes the keys.
+//! They are built from keys, leases, transactions and watches. `docs/reference/key-layout.md` describes the keys.
 //!
 //! ```text
 //!   enqueue, tick ─▶ waiting ── claim: counts an attempt ─▶ running ── completion ─▶ deleted

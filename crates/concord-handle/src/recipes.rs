@@ -18,7 +18,7 @@
 //! A name such as `acme#deploy` belongs to the tenant `acme`. Its keys are in the namespace of that tenant, so that
 //! the tenant's tokens can access them, and it differs from the same name of any other tenant.
 //!
-//! The keys, and how to edit them manually, are described in `docs/reference/keys.md`.
+//! The keys, and how to edit them manually, are described in `docs/reference/key-layout.md`.
 
 mod barrier;
 pub(crate) mod claim;

@@ -1,6 +1,6 @@
 //! The keys of a queue of jobs, which the handle writes, and which a node reads for its metrics and its health.
 //!
-//! Not here: the rules by which jobs move between these keys. `docs/reference/keys.md` describes the format.
+//! Not here: the rules by which jobs move between these keys. `docs/reference/key-layout.md` describes the format.
 
 use std::sync::Arc;
 

@@ -39,7 +39,12 @@ mod tests {
     /// Returns the code of a page whose blocks compile only together. An integration test runs it.
     fn whole_example(path: &str) -> Option<String> {
         match path {
-            "docs/guide/application.md" => Some(include_str!("../examples/shop.rs").to_owned()),
+            "docs/guide/application.md" => {
+                // The page leaves out the last tests, which run two versions of the shop.
+                let last_tests = "\n#[tokio::test]\nasync fn two_versions_share_the_orders";
+                let (code, _tests) = include_str!("../examples/shop.rs").split_once(last_tests)?;
+                Some(code.to_owned())
+            }
             "docs/guide/service.md" => {
                 let (_header, code) = include_str!("../examples/settings.rs").split_once("\n\n")?;
                 Some(code.replace("pub(crate) ", ""))

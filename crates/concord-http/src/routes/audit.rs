@@ -116,7 +116,7 @@ enum First {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = AuditPage)]
 pub(crate) struct AuditPageBody {
-    /// The lines as they are in the file. `docs/reference/audit.md` describes their fields.
+    /// The lines as they are in the file. `docs/reference/audit-format.md` describes their fields.
     #[schema(value_type = Vec<Object>)]
     lines: Vec<Box<RawValue>>,
     /// The `cursor` of the next page. Null if there are no more lines. A page can be short without being the last,

@@ -1,4 +1,4 @@
-//! The number of requests that the trials of `health` send to a bucket. `docs/reference/health.md` has their intervals.
+//! The number of requests that the trials of `health` send to a bucket. `docs/reference/health-checks.md` has their intervals.
 
 use concord_kv::cluster::HealthLevel;
 use concord_kv::{Concord, Config};

@@ -23,7 +23,7 @@ def path(queue: str) -> str:
 
 
 def key(queue: str, rest: str) -> str:
-    """Returns a key of the queue, as docs/reference/keys.md lists them."""
+    """Returns a key of the queue, as docs/reference/key-layout.md lists them."""
     tenant, _, name = queue.rpartition("#")
     return f"{tenant}:@queue:{name}#{rest}" if tenant else f"@queue:{name}#{rest}"
 

@@ -56,7 +56,7 @@ class Backlog:
             self.due = None
 
     def due_of(self, key: str) -> float:
-        """docs/reference/keys.md describes the key. A job without a time in it is due at once."""
+        """docs/reference/key-layout.md describes the key. A job without a time in it is due at once."""
         found = _due_time(key, len(self.prefix))
         return int(found[1], 16) / 1000 if found else 0
 
