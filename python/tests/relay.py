@@ -5,10 +5,12 @@ import http.client
 import http.server
 import json
 import sys
+import threading
 
 from processes import background
 
 LOSE = object()
+LARGE_BYTES = 256 << 10
 
 
 def rejection(status, code, **details):
@@ -30,6 +32,9 @@ class Relay(http.server.ThreadingHTTPServer):
         self.intercept = lambda path, body: None
         # Is sent before each answer of the node.
         self.interim = b""
+        # While this event is not set, the relay holds back what follows the first 256 KiB of an answer.
+        self.passes_large_answers = threading.Event()
+        self.passes_large_answers.set()
         background(self.serve_forever, 0.02)
 
     def handle_error(self, *details):
@@ -65,6 +70,10 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.send_header("X-Concord-Revision", revision)
         self.send_header("Transfer-Encoding", "chunked")
         self.end_headers()
-        self.wfile.write(b"%x\r\n%s\r\n0\r\n\r\n" % (len(content), content))
+        chunks = b"%x\r\n%s\r\n0\r\n\r\n" % (len(content), content)
+        self.wfile.write(chunks[:LARGE_BYTES])
+        if len(chunks) > LARGE_BYTES:
+            self.server.passes_large_answers.wait()
+            self.wfile.write(chunks[LARGE_BYTES:])
 
     do_GET = do_PUT = do_POST = do_DELETE = forward

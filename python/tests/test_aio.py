@@ -149,3 +149,17 @@ async def test_a_cancelled_run_returns_its_job_and_leaves_no_task(adb, db):
     await eventually(lambda: db.queue("mail").get(id).state == "waiting")
     assert db.queue("mail").get(id).attempts == 0
     assert asyncio.all_tasks() == {asyncio.current_task()}
+
+
+async def test_a_small_get_does_not_wait_for_the_large_values_of_others(relay, remote):
+    large = {f"large{number}": str(number) * (1 << 19) for number in range(3)}
+    remote.put_many({**large, "flag": True})
+    relay.passes_large_answers.clear()
+    async with aio.connect(relay.url, timeout=PATIENCE) as db:
+        *others, flag = [asyncio.create_task(db.get(key)) for key in [*large, "flag"]]
+        try:
+            assert await asyncio.wait_for(flag, PATIENCE / 4)
+            assert not any(other.done() for other in others)
+        finally:
+            relay.passes_large_answers.set()
+        assert await asyncio.gather(*others) == list(large.values())

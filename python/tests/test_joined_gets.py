@@ -13,7 +13,7 @@ from processes import PATIENCE, Node, frozen, in_parallel, wait_for
 
 import concord_kv
 from concord_kv import aio
-from concord_kv._operations import joined_gets
+from concord_kv._operations import gets, joined_gets
 
 
 @pytest.fixture
@@ -81,6 +81,20 @@ async def test_gets_succeed_behind_a_proxy_that_refuses_batches(adb, relay):
     assert await outcomes(adb, "abc") == [1, [2], b"3"]
 
 
+async def test_large_values_pause_the_batches_and_are_no_failure_of_their_node(adb, remote, requests, monkeypatch):
+    large = secrets.token_hex(gets.BATCH_BYTES_MAX)
+    remote.put("large", large)
+    failures = []
+    monkeypatch.setattr(adb._client.pool(), "fail_over", failures.append)
+    monkeypatch.setattr(joined_gets, "_PAUSE_SECONDS", PATIENCE)
+    batches = []
+    for _ in range(2):
+        requests.clear()
+        assert await outcomes(adb, ["a", "large", "b"]) == [1, large, [2]]
+        batches.append([request for request in requests if isinstance(request, list)])
+    assert batches == [[["large", "b"]], []] and failures == []
+
+
 async def test_a_get_never_joins_a_request_that_was_sent(adb, relay):
     held = HeldAnswer(relay)
     early = start(adb, "abc")
@@ -106,12 +120,12 @@ async def test_a_cancellation_ends_only_its_own_get(adb, relay):
 
 async def test_the_last_cancellation_ends_the_request(adb, relay):
     held = HeldAnswer(relay)
-    gets = start(adb, "abc")
+    calls = start(adb, "abc")
     await held.arrival()
     (request,) = [task for task in asyncio.all_tasks() if task.get_name() == "concord-gets"]
-    for get in gets:
+    for get in calls:
         get.cancel()
-    await asyncio.wait([request, *gets])
+    await asyncio.wait([request, *calls])
     held.proceed.set()
     assert request.cancelled()
 

@@ -4,6 +4,7 @@ import asyncio
 import fcntl
 import os
 import shutil
+import time
 import urllib.request
 
 import psutil
@@ -177,3 +178,46 @@ async def test_joined_gets_fill_the_cache_and_a_loop_of_hits_lets_other_tasks_ru
             pass
         await write
         assert await db.get("c") == 4
+
+
+async def test_a_loop_that_computes_between_its_hits_keeps_its_lock_and_lets_timers_run(directory):
+    async with aio.open(directory, timeout=PATIENCE) as db:
+        await db.put("config", 1)
+        async with db.lock("import", ttl=3) as guard:
+            ticks = []
+            ticker = asyncio.create_task(tick(ticks))
+            for _ in range(80):
+                await db.get("config")
+                # This stands for a computation.
+                time.sleep(0.05)
+            ticker.cancel()
+            assert len(ticks) >= 40
+            await guard.put("done", 1)
+
+
+async def tick(ticks):
+    while True:
+        await asyncio.sleep(0.001)
+        ticks.append(None)
+
+
+@pytest.mark.parametrize("read", ["db.get('config')", "cache.get('config')"])
+def test_a_greenlet_that_computes_between_its_hits_lets_timers_run(script, directory, read):
+    code = f"""
+        from concord_kv.django.cache import Cache
+        cache = Cache("concord://{directory}", {{}})
+        {read}
+        ticks = []
+
+        def tick():
+            while True:
+                gevent.sleep(0.001)
+                ticks.append(None)
+
+        gevent.spawn(tick)
+        for _ in range(40):
+            {read}
+            gevent.monkey.get_original("time", "sleep")(0.01)
+        print(len(ticks))
+    """
+    assert int(script(code, before="import gevent.monkey\ngevent.monkey.patch_all()").result()) >= 20

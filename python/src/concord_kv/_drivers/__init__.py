@@ -53,6 +53,9 @@ class Driver(Protocol):
 
     async def sleep(self, seconds: float) -> None: ...
 
+    async def let_others_run(self) -> None:
+        """Lets the other tasks or greenlets run, also those whose timer or socket is ready."""
+
     async def is_ready(self, descriptor: int, event: int, timeout: float) -> bool:
         """Waits for `select.POLLIN` or `select.POLLOUT`."""
 

@@ -87,6 +87,11 @@ class Tasks:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    async def let_others_run(self) -> None:
+        # One iteration of the loop finds a timer or a socket ready, and the next one runs its task.
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+
     async def is_ready(self, descriptor: int, event: int, timeout: float) -> bool:
         loop = asyncio.get_running_loop()
         ready = loop.create_future()

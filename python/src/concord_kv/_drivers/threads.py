@@ -13,6 +13,8 @@ from typing import Any, Generic
 from . import Flag, Operation, T, TimedOut, refuse_generator
 
 _POLL_MS_MAX = 2**31 - 1
+# After a sleep of 0, gevent can continue without a look at its timers and sockets.
+_SHORTEST_SLEEP_SECONDS = 1e-9
 
 
 def finish(operation: Operation[T]) -> T:
@@ -75,6 +77,9 @@ class Threads:
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
+
+    async def let_others_run(self) -> None:
+        time.sleep(_SHORTEST_SLEEP_SECONDS)
 
     async def is_ready(self, descriptor: int, event: int, timeout: float) -> bool:
         if _is_eventlet():

@@ -1,5 +1,6 @@
 """The `get` of an application: from the cache of a directory, or by a request that fills that cache."""
 
+import threading
 from collections.abc import Callable
 from typing import Any
 
@@ -13,9 +14,20 @@ from .._values import decode_value
 from .keys import path_of, record_of
 
 # A hit does not wait. A loop of them must still let other tasks and greenlets run.
-_HITS_PER_YIELD = 128
+_YIELD_INTERVAL_SECONDS = 0.001
+# A larger answer would let small gets wait for the values of others.
+BATCH_BYTES_MAX = 64 << 10
 
 Fetch = Callable[[Client, Pool, str], Operation[Any]]
+
+
+class _NextYield(threading.local):
+    """Each thread has its own, because a yield helps only the loop of that thread."""
+
+    at = 0.0
+
+
+_next_yield = _NextYield()
 
 
 async def fetch(client: Client, pool: Pool, key: str, timeout: float | None = None) -> Any:
@@ -32,10 +44,18 @@ async def fetch(client: Client, pool: Pool, key: str, timeout: float | None = No
 
 
 async def fetch_many(client: Client, pool: Pool, keys: list[str], timeout: float) -> list[Any]:
-    """Does the same for several keys, in one attempt."""
+    """Does the same for several keys, in one attempt. Raises `AnswerTooLarge` instead of reading large values."""
     headers = pool.cache.headers_for(len(keys)) if pool.cache else ""
     sent_at = steady_clock()
-    request = Request("POST", "/kv/bulk/get", {"keys": keys}, timeout=timeout, headers=headers, is_tried_once=True)
+    request = Request(
+        "POST",
+        "/kv/bulk/get",
+        {"keys": keys},
+        timeout=timeout,
+        headers=headers,
+        is_tried_once=True,
+        answer_bytes_max=BATCH_BYTES_MAX,
+    )
     call = client.call(request)
     records = (await call.run())["results"]
     values = [ABSENT if records[key] is None else decode_value(records[key]) for key in keys]
@@ -50,6 +70,7 @@ async def get(client: Client, key: str, default: object, on_miss: Fetch = fetch)
     # A subclass of `str` can make different keys equal.
     if cache is None or pool.is_closed or type(key) is not str or (value := cache.get(key)) is MISS:
         value = await on_miss(client, pool, key)
-    elif cache.hits % _HITS_PER_YIELD == 0:
-        await client.driver.sleep(0)
+    elif steady_clock() >= _next_yield.at:
+        await client.driver.let_others_run()
+        _next_yield.at = steady_clock() + _YIELD_INTERVAL_SECONDS
     return default if value is ABSENT else value

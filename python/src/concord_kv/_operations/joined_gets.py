@@ -11,11 +11,14 @@ from typing import Any
 from .._client import Client
 from .._drivers.tasks import start_task
 from .._times import steady_clock
+from .._transport.connection import AnswerTooLarge
 from .._transport.pool import Pool
 from .gets import fetch, fetch_many
 
 # A line of the audit log names at most this many keys.
 BATCH_KEYS_MAX = 16
+# A batch with large values costs its connection. So none follows for this long.
+_PAUSE_SECONDS = 1
 # A timeout of 0 would select that of the handle.
 _TIMEOUT_SECONDS_MIN = 1e-9
 # Tells a get to send its own request.
@@ -62,7 +65,11 @@ class _Batch:
 
     async def _read(self) -> None:
         with contextlib.suppress(Exception):
-            values = await fetch_many(self._client, self._pool, list(self._waiters), _time_until(self._deadline))
+            try:
+                values = await fetch_many(self._client, self._pool, list(self._waiters), _time_until(self._deadline))
+            except AnswerTooLarge:
+                self._pool.joins_gets_from = steady_clock() + _PAUSE_SECONDS
+                return
             for waiters, value in zip(self._waiters.values(), values, strict=True):
                 for number, waiter in enumerate(waiters):
                     if not waiter.done():
@@ -103,7 +110,7 @@ async def fetch_joined(client: Client, pool: Pool, key: str) -> Any:
         running = _running[pool, loop] = _Running()
     running.count += 1
     try:
-        if running.count == 1:
+        if running.count == 1 or steady_clock() < pool.joins_gets_from:
             return await fetch(client, pool, key)
         batch = running.batch
         if batch is None or not batch.is_open:

@@ -121,7 +121,8 @@ class Call:
                 headers += f"x-concord-write-id: {self._write_id}\r\n"
                 self._open_writes += 1
             timeouts = Timeouts(self._deadline, self._read_timeout(endpoint) + request.wait)
-            return await connection.exchange(request.encode(endpoint.base_path, headers), timeouts)
+            encoded = request.encode(endpoint.base_path, headers)
+            return await connection.exchange(encoded, timeouts, request.answer_bytes_max)
         finally:
             if self._scope:
                 self._scope.connection = None

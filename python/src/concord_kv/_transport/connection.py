@@ -20,6 +20,10 @@ RESPONSE_BYTES_MAX = 512 << 20
 _READ_BYTES = 64 << 10
 
 
+class AnswerTooLarge(Exception):
+    """An answer exceeds the limit of its request. That is no failure of the endpoint."""
+
+
 @dataclass(slots=True)
 class Timeouts:
     """An attempt ends at the deadline, or when the server has been silent for that many seconds."""
@@ -109,10 +113,10 @@ class Connection:
             except ssl.SSLWantWriteError:
                 await self._wait(select.POLLOUT, timeouts)
 
-    async def exchange(self, request: bytes, timeouts: Timeouts) -> Response:
+    async def exchange(self, request: bytes, timeouts: Timeouts, answer_bytes_max: int | None) -> Response:
         self.is_reusable = False
         await self._send(request, timeouts)
-        response = await self._receive(timeouts)
+        response = await self._receive(timeouts, answer_bytes_max)
         self._parts.response = None
         self.is_reusable = not self._parts.is_last
         return response
@@ -131,7 +135,7 @@ class Connection:
             if rest:
                 await self._wait(select.POLLOUT, timeouts)
 
-    async def _receive(self, timeouts: Timeouts) -> Response:
+    async def _receive(self, timeouts: Timeouts, answer_bytes_max: int | None) -> Response:
         size = 0
         while self._parts.response is None:
             await self._wait(select.POLLIN, timeouts)
@@ -142,6 +146,8 @@ class Connection:
             if not received:
                 raise ConnectionError("the server has closed the connection")
             size += len(received)
+            if answer_bytes_max is not None and size > answer_bytes_max:
+                raise AnswerTooLarge
             if size > RESPONSE_BYTES_MAX:
                 raise ConnectionError(f"the answer exceeds {RESPONSE_BYTES_MAX} bytes")
             try:

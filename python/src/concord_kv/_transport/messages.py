@@ -56,6 +56,8 @@ class Request:
     outlasts_close: bool = False
     # Whether its first failure ends it.
     is_tried_once: bool = False
+    # A larger answer ends it with `AnswerTooLarge`.
+    answer_bytes_max: int | None = None
     # Further lines of its head.
     headers: str = ""
     _content: str = field(init=False, default="")

@@ -41,6 +41,8 @@ class Pool:
         self.has_answered = False
         self.breaker = Breaker()
         self.cache = None if self.endpoint.is_remote else Cache(self.endpoint.name)
+        # Until then, concurrent gets share no request, because they have met large values.
+        self.joins_gets_from = 0.0
         self.write_ids = WriteIds()
         self.requests = Semaphore(driver, REQUESTS_MAX)
         self.conflicts = [Semaphore(driver, 1) for _ in range(_CONFLICT_QUEUES)]
