@@ -24,7 +24,7 @@ PLUGINS = {
     "concord_kv.pytest_plugin": ["concord", "concord_directory", "concord_redirect"],
 }
 PROTOCOLS = {"__enter__", "__exit__", "__iter__", "__next__", "__bool__"}
-PROTOCOLS |= {"__aenter__", "__aexit__", "__aiter__", "__anext__"}
+PROTOCOLS |= {"__aenter__", "__aexit__", "__aiter__", "__anext__", "__await__"}
 
 
 def is_public(name):

@@ -32,7 +32,7 @@ class Relay(http.server.ThreadingHTTPServer):
         self.intercept = lambda path, body: None
         # Is sent before each answer of the node.
         self.interim = b""
-        # While this event is not set, the relay holds back what follows the first 256 KiB of an answer.
+        # While this event is not set, an answer slows to ten bytes a second after its first 256 KiB.
         self.passes_large_answers = threading.Event()
         self.passes_large_answers.set()
         background(self.serve_forever, 0.02)
@@ -71,9 +71,12 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.send_header("Transfer-Encoding", "chunked")
         self.end_headers()
         chunks = b"%x\r\n%s\r\n0\r\n\r\n" % (len(content), content)
-        self.wfile.write(chunks[:LARGE_BYTES])
-        if len(chunks) > LARGE_BYTES:
-            self.server.passes_large_answers.wait()
-            self.wfile.write(chunks[LARGE_BYTES:])
+        sent = LARGE_BYTES
+        self.wfile.write(chunks[:sent])
+        while sent < len(chunks) and not self.server.passes_large_answers.wait(0.1):
+            self.wfile.write(chunks[sent : sent + 1])
+            sent += 1
+        if sent < len(chunks):
+            self.wfile.write(chunks[sent:])
 
     do_GET = do_PUT = do_POST = do_DELETE = forward

@@ -543,6 +543,19 @@ def test_set_many_writes_the_values_that_a_proxy_allows(relay):
     assert cache.get_many(["a", "large", "b"]) == {"a": 1, "b": 2}
 
 
+@pytest.mark.parametrize("code", ["forbidden", "invalid_request"])
+def test_set_many_says_whether_it_has_written_a_part(relay, code):
+    cache = started(relay.url.replace("http", "concord"))
+    cache.set("first", 1)
+    values = {number: number for number in range(501)}
+    for passed in (0, 1):
+        answers = iter([*[None] * passed, rejection(400, code)])
+        relay.intercept = lambda path, _, answers=answers: next(answers) if "/txn" in path else None
+        with pytest.raises(concord_kv.Error, match=code) as caught:
+            cache.set_many(values)
+        assert (caught.value.may_have_written, len(cache.get_many(values))) == (passed, passed * 500)
+
+
 def test_in_a_full_store_the_cache_replaces_its_own_entries(small, db):
     fill(small, 20)
     others = {f"other{number}": noise(100_000, number) for number in range(12)}

@@ -53,6 +53,7 @@ async def use_keys(do, db):
     async with do.enter(db.watch("a")) as events:
         revision = await do(db.put("a", 1))
         assert await do.first(events) == do.module.Event("put", "a", 1, revision)
+        assert events.age is None
         await do(events.close())
     assert await do(db.increment("a")) == await do(db.get("a")) == (await do(db.record("a"))).value == 2
     assert await do(db.put_many({"b": 3})) > revision
@@ -84,6 +85,24 @@ async def use_recipes(do, db):
     limiter = db.rate_limiter("api", 1, per=365 * 86400)
     await do(limiter.acquire())
     assert not await do(limiter.try_acquire())
+
+
+async def use_registry(do, db):
+    registry = db.registry(ttl=PATIENCE)
+    async with do.enter(registry.watch("web")) as lists:
+        assert await do.first(lists) == []
+        async with do.enter(registry.register("web", "a", "10.0.0.7:80")) as registration:
+            registration.check()
+            instance = do.module.Instance("a", "10.0.0.7:80", registration.lease, registration.token)
+            assert await do.first(lists) == await do(registry.instances("web")) == [instance]
+            assert await do(registration.update(b"new")) > registration.token
+            assert not await do(registration.ended(0))
+        assert await do(registration.ended())
+        await do(lists.close())
+    registration = await do(registry.register("api", "b", {"port": 80}))
+    assert await do(registry.services()) == [("api", 1)]
+    await do(registration.deregister())
+    assert await do(registry.services()) == []
 
 
 async def use_queues(do, db):
@@ -173,7 +192,7 @@ async def test_each_public_name_works(module, storage, directory, node, monkeypa
     unused = track_calls(monkeypatch, public_callables(module, storage))
     do = Form(module)
     async with do.enter(module.open(directory, timeout=PATIENCE)) as db:
-        for use in (use_keys, use_transactions, use_recipes, use_queues):
+        for use in (use_keys, use_transactions, use_recipes, use_registry, use_queues):
             await use(do, db)
     with pytest.raises(module.Error, match="closed"):
         await do(db.get("a"))

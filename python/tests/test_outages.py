@@ -283,3 +283,58 @@ def test_a_permit_that_a_signal_has_left_behind_expires(node, remote, monkeypatc
                 db.get("key")
     outlast(remote, 3)
     assert db.get("key") is None
+
+
+NOT_READY = rejection(503, "not_ready", retryable=True)
+
+
+def test_a_watch_and_a_limiter_leave_a_node_that_is_not_ready(relay, node, remote):
+    with concord_kv.connect([relay.url, node.url], timeout=PATIENCE) as db, db.watch("key") as events:
+        polls = refuse(relay, "/watch", itertools.repeat(NOT_READY))
+        remote.put("key", 1)
+        assert next(events).value == 1 and len(polls) == 1
+    requests = refuse(relay, "/limiters/", itertools.repeat(NOT_READY))
+    concord_kv.connect([relay.url, node.url], timeout=PATIENCE).rate_limiter("api", 1).acquire()
+    assert len(requests) == 1
+
+
+@pytest.mark.parametrize("kind", ["locks", "elections"])
+def test_a_waiter_keeps_its_position_when_it_leaves_a_node_that_is_not_ready(relay, node, remote, kind):
+    def hold(db):
+        return db.lock("a", ttl=PATIENCE) if kind == "locks" else db.election("a").campaign(1, ttl=PATIENCE)
+
+    def token_of(db):
+        with hold(db) as guard:
+            return guard.token
+
+    def lose_cluster(path, body):
+        """Leaves the waiter in the queue, as a node without a quorum must."""
+        if kind in path and "wait" in body:
+            entries.append(background(node.call, "POST", f"/{kind}/a", body))
+            wait_for(lambda: len(node.call("GET", f"/{kind}/a")["waiting"]) == 2)
+            return NOT_READY
+
+    entries = []
+    relay.intercept = lose_cluster
+    with concord_kv.connect([relay.url, node.url], timeout=PATIENCE) as db:
+        with hold(remote):
+            first = background(token_of, db)
+            (waiting,) = wait_for(lambda: node.call("GET", f"/{kind}/a")["waiting"])
+            second = background(token_of, remote)
+            wait_for(lambda: db._client.pool().endpoint.name == node.url)
+        assert waiting["token"] == first.result(PATIENCE) < second.result(PATIENCE)
+    assert len(entries) == 1
+
+
+def test_a_waiter_whose_renewals_have_failed_keeps_its_position_if_its_lease_is_alive(relayed, relay, node, remote):
+    def token_of():
+        with relayed.lock("report", ttl=PATIENCE) as guard:
+            return guard.token
+
+    with remote.lock("report", ttl=PATIENCE):
+        waiter = background(token_of)
+        (waiting,) = wait_for(lambda: node.call("GET", "/locks/report")["waiting"])
+        # This is the state after an outage, by which the store has extended the lease.
+        (lease,) = relayed._client.pool().leases
+        lease._renewed_at -= PATIENCE
+    assert waiter.result(PATIENCE) == waiting["token"]

@@ -1,6 +1,8 @@
 """Locks, elections and rate limiters."""
 
+import shutil
 import signal
+import subprocess
 import time
 from datetime import timedelta
 
@@ -162,3 +164,17 @@ def test_a_wait_ends_although_the_time_is_frozen(db):
     with db.lock("report", ttl=PATIENCE), freezegun.freeze_time("2020-01-01"), pytest.raises(concord_kv.Busy):
         with db.lock("report", ttl=PATIENCE, wait=0.3):
             pass
+
+
+def test_a_holder_notices_that_a_restore_has_changed_its_token(node, remote, tmp_path):
+    backup = tmp_path / "held.backup"
+    with pytest.raises(concord_kv.Lost), remote.lock("report", ttl=45) as lock:
+        subprocess.run(["concord", "--endpoints", node.url, "backup", "create", "--to", backup], check=True)
+        node.kill()
+        shutil.rmtree(tmp_path / "node")
+        subprocess.run(["concord", "backup", "restore", backup, "--data-dir", tmp_path / "node"], check=True)
+        node.start()
+        wait_for(node.is_ready)
+        assert node.call("GET", "/locks/report")["holder"]["token"] != lock.token
+        wait_for(lambda: not lock.is_held())
+    assert remote.scan("lock:") == []

@@ -40,6 +40,29 @@ def test_a_lock_a_watch_and_a_worker_outlast_the_failure_of_each_node(cluster):
         assert (db.get("enqueued"), db.get("sent"), db.scan("@queue:mail#job#")) == (20, 20, [])
 
 
+def test_a_watch_and_a_waiter_report_a_lost_quorum_and_continue_where_they_were(cluster, caplog):
+    *others, last = cluster
+    db = concord_kv.connect(last.url, timeout=PATIENCE)
+
+    def wait_for_lock():
+        with db.lock("report", ttl=PATIENCE) as guard:
+            return guard.token
+
+    with db, db.watch("key") as events:
+        with db.lock("report", ttl=PATIENCE):
+            event = background(next, events)
+            waiter = background(wait_for_lock)
+            (waiting,) = wait_for(lambda: last.call("GET", "/locks/report")["waiting"])
+            for node in others:
+                node.kill()
+            wait_for(lambda: "the watch of 'key' waits for the store" in caplog.text)
+            wait_for(lambda: "the lock 'report' waits for the store" in caplog.text)
+            for node in others:
+                node.start()
+            db.put("key", 1)
+        assert (event.result(PATIENCE).value, waiter.result(PATIENCE)) == (1, waiting["token"])
+
+
 def test_celery_outlasts_the_failure_of_each_node(cluster, shop, monkeypatch):
     monkeypatch.setenv("CONCORD_TIMEOUT", str(PATIENCE))
     uri = "concord://" + ",".join(node.address for node in cluster)

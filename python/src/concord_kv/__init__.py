@@ -9,8 +9,11 @@ from ._blocking import (
     Guard,
     Job,
     Lock,
+    Observation,
     Queue,
     RateLimiter,
+    Registration,
+    Registry,
     Transaction,
     Watch,
     connect,
@@ -32,7 +35,7 @@ from ._errors import (
     Wait,
 )
 from ._names import escape_name
-from ._results import Decision, Enqueued, Event, JobInfo, QueueStatus, Record, Records, ScheduleInfo
+from ._results import Decision, Enqueued, Event, Instance, JobInfo, Listing, QueueStatus, Record, Records, ScheduleInfo
 
 __all__ = [
     "Busy",
@@ -46,11 +49,14 @@ __all__ = [
     "Event",
     "GiveUp",
     "Guard",
+    "Instance",
     "Job",
     "JobInfo",
+    "Listing",
     "Lock",
     "Lost",
     "NotFound",
+    "Observation",
     "OpenError",
     "OutcomeUnknown",
     "Queue",
@@ -58,6 +64,8 @@ __all__ = [
     "RateLimiter",
     "Record",
     "Records",
+    "Registration",
+    "Registry",
     "ScheduleInfo",
     "Transaction",
     "Unavailable",

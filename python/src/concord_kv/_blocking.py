@@ -2,21 +2,44 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Generic, Literal, cast, overload
 
 from . import _settings
-from ._client import Client
+from ._client import HURRIED_SECONDS, Client
 from ._drivers import T
 from ._drivers.threads import Threads, finish
-from ._operations import gets, limiters, locks, queues, schedules, transactions, watches
+from ._operations import (
+    gets,
+    levels,
+    limiters,
+    locks,
+    queues,
+    registrations,
+    schedules,
+    services,
+    transactions,
+    watches,
+)
 from ._operations import keys as key_operations
 from ._operations.claimer import Rules
-from ._results import Decision, Enqueued, Event, JobInfo, QueueStatus, Record, Records, ScheduleInfo
+from ._operations.levels import Consistency
+from ._results import Decision, Enqueued, Event, Instance, JobInfo, Listing, QueueStatus, Record, Records, ScheduleInfo
 from ._settings import TIMEOUT_DEFAULT
-from ._shared import BaseConcord, BaseGuard, BaseJob, BaseQueue, BaseTransaction, WorkerDecorator
-from ._times import Duration, Time
-from ._transport.server import Certificates, Path
+from ._shared import (
+    BaseConcord,
+    BaseGuard,
+    BaseJob,
+    BaseQueue,
+    BaseRegistration,
+    BaseTransaction,
+    BaseWatch,
+    WorkerDecorator,
+)
+from ._times import Duration, Time, seconds
+from ._transport.credentials import Path
+from ._transport.server import Certificates
 from ._typing import V
 from ._workers import handlers
 from ._workers.runner import GRACE_DEFAULT
@@ -41,8 +64,9 @@ def connect(
     ca_cert: Path | None = None,
     client_cert: Path | None = None,
     client_key: Path | None = None,
+    token_file: Path | None = None,
 ) -> Concord:
-    """Returns a handle for the servers of one cluster.
+    """Returns a handle for the servers of one cluster. Each new connection uses the present content of the PEM files.
 
     Args:
         endpoints: The URLs of nodes or of a proxy, as a list or separated by commas.
@@ -51,9 +75,10 @@ def connect(
         ca_cert: A PEM file with the authorities to trust for `https`, instead of those of the system.
         client_cert: A PEM file with a certificate for the servers to check.
         client_key: A PEM file with its key, unless `client_cert` has that too.
+        token_file: A file with the token, instead of `token`. It is read again when a server rejects the token.
     """
     certificates = Certificates(ca_cert, client_cert, client_key)
-    return Concord(Client(_settings.of_servers(endpoints, token, timeout, certificates), Threads()))
+    return Concord(Client(_settings.of_servers(endpoints, token, timeout, certificates, token_file), Threads()))
 
 
 def from_env() -> Concord:
@@ -74,17 +99,33 @@ class Concord(BaseConcord):
         """Releases the locks and jobs of this process, and closes its connections. Later calls fail."""
         finish(self._client.close())
 
-    def get(self, key: str, default: object = None) -> Any:
-        """Returns the value, or `default` if the key is absent."""
-        return finish(gets.get(self._client, key, default))
+    def get(
+        self,
+        key: str,
+        default: object = None,
+        *,
+        consistency: Consistency | None = None,
+        max_staleness: Duration | None = None,
+    ) -> Any:
+        """Returns the value, or `default` if the key is absent. `record` also tells the age of an eventual read.
+
+        Args:
+            consistency: "eventual" lets one node answer, also without a quorum. The default is linearizable.
+            max_staleness: Makes the read eventual, and fails if the answer could be older than this.
+        """
+        if consistency is None and max_staleness is None:
+            return finish(gets.get(self._client, key, default))
+        return finish(key_operations.get(self._client, key, default, levels.query_of(consistency, max_staleness)))
 
     def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
         """Returns the values of those keys that exist, all at one revision."""
         return finish(key_operations.get_many(self._client, keys))
 
-    def record(self, key: str) -> Record | None:
-        """Returns the value with its revision and its deadline."""
-        return finish(key_operations.record(self._client, key))
+    def record(
+        self, key: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Record | None:
+        """Returns the value with its revision and its deadline. The options are those of `get`."""
+        return finish(key_operations.record(self._client, key, levels.query_of(consistency, max_staleness)))
 
     def put(
         self,
@@ -133,23 +174,45 @@ class Concord(BaseConcord):
         """
         return finish(key_operations.increment(self._client, key, delta, ttl))
 
-    def scan(self, prefix: str = "", limit: int | None = None) -> Records:
+    def scan(
+        self,
+        prefix: str = "",
+        limit: int | None = None,
+        *,
+        consistency: Consistency | None = None,
+        max_staleness: Duration | None = None,
+    ) -> Records:
         """Returns the records with a prefix, all at one revision.
 
         Args:
             prefix: The start of their keys.
             limit: The most records to return. Without it, all are read into memory.
+            consistency: "eventual" lets one node answer, also without a quorum. The default is linearizable.
+            max_staleness: Makes the read eventual, and fails if the answer could be older than this.
         """
-        return finish(key_operations.scan(self._client, prefix, limit))
+        level = levels.query_of(consistency, max_staleness)
+        return finish(key_operations.scan(self._client, prefix, limit, level=level))
 
-    def watch(self, prefix: str = "", after: int | None = None) -> Watch:
+    def watch(
+        self,
+        prefix: str = "",
+        after: int | None = None,
+        *,
+        initial: bool = False,
+        consistency: Consistency | None = None,
+        max_staleness: Duration | None = None,
+    ) -> Watch:
         """Follows the changes of keys.
 
         Args:
             prefix: The start of the keys.
             after: The revision after which it begins. Without it, it begins at the start of the `with` block.
+            initial: Whether it begins with a put for each present value, the oldest first. All are read into memory.
+            consistency: "eventual" follows one node, also without a quorum. By default, it leaves such a node.
+            max_staleness: Makes the watch eventual, and leaves a node that could be further behind than this.
         """
-        return Watch(watches.Watcher(self._client, prefix, after))
+        level = levels.query_of(consistency, max_staleness)
+        return Watch(watches.Watcher(self._client, prefix, after, initial, level))
 
     def transaction(self, function: Callable[[Transaction], T]) -> T:
         """Runs a function as a serializable transaction, again after each conflict, and returns its result."""
@@ -168,6 +231,14 @@ class Concord(BaseConcord):
     def election(self, name: str) -> Election:
         """Returns the election of this name."""
         return Election(self._client, name)
+
+    def registry(self, *, ttl: Duration = 10) -> Registry:
+        """Returns the service registry, which lists each instance of a service while it is alive.
+
+        Args:
+            ttl: How long after a crash the instances that it has registered are still listed.
+        """
+        return Registry(self._client, ttl)
 
     def rate_limiter(
         self, name: str, rate: int, per: Duration = 1, burst: int | None = None, *, stagger: bool = False
@@ -213,11 +284,8 @@ class Concord(BaseConcord):
         return finish(self._runner.run_until_idle())
 
 
-class Watch:
+class Watch(BaseWatch):
     """Each change once and in order, also across outages. Raises `Compacted` if the history has lost one."""
-
-    def __init__(self, watcher: watches.Watcher) -> None:
-        self._watcher = watcher
 
     def __enter__(self) -> Watch:
         finish(self._watcher.start())
@@ -334,6 +402,100 @@ class Election:
     def leader(self) -> Any:
         """Returns the value of the leader, or `None`."""
         return finish(locks.leader(self._client, self.name))
+
+
+class Registry:
+    """The running instances of services. The name `ID#NAME` is a service of a tenant."""
+
+    def __init__(self, client: Client, ttl: Duration) -> None:
+        self._client = client
+        self._ttl = ttl
+
+    def register(self, service: str, instance: str, value: object) -> Registration:
+        """Registers an instance with a value such as its address, and replaces an instance of that name."""
+        registrar = registrations.Registrar(self._client, service, instance, value, self._ttl)
+        finish(registrar.start())
+        return Registration(registrar)
+
+    def instances(
+        self, service: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Listing[Instance]:
+        """Returns the instances, in the order of their names. The options are those of `Concord.get`."""
+        return finish(services.instances(self._client, service, levels.query_of(consistency, max_staleness)))
+
+    def services(
+        self, prefix: str = "", *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Listing[tuple[str, int]]:
+        """Returns the services that have instances, in order, each with the number of its instances.
+
+        Args:
+            prefix: The start of their names. `ID#` selects the services of a tenant.
+            consistency: "eventual" lets one node answer, also without a quorum. The default is linearizable.
+            max_staleness: Makes the read eventual, and fails if the answer could be older than this.
+        """
+        return finish(services.services(self._client, prefix, levels.query_of(consistency, max_staleness)))
+
+    def watch(
+        self, service: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Observation:
+        """Follows the instances of a service. The options are those of `Concord.watch`."""
+        return Observation(services.Observer(self._client, service, levels.query_of(consistency, max_staleness)))
+
+
+class Registration(BaseRegistration):
+    """An `instance` of a `service` that this process renews, until `deregister` or the end of its `with` block.
+
+    If it expires, it is registered again. If another client removes or replaces it, the registration ends.
+    """
+
+    def __enter__(self) -> Registration:
+        return self
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        finish(self._registrar.stop(None if error is None else HURRIED_SECONDS))
+
+    def update(self, value: object) -> int:
+        """Changes the value that others see, and returns the revision. Raises `Lost` unless it is registered."""
+        return finish(self._registrar.update(value))
+
+    def ended(self, timeout: Duration | None = None) -> bool:
+        """Waits until the registration has ended for good. `check` then raises the reason.
+
+        Args:
+            timeout: The time after which it returns false. Without it, it waits without limit.
+        """
+        return finish(self._registrar.ended(math.inf if timeout is None else seconds(timeout)))
+
+    def deregister(self) -> None:
+        """Removes the instance. If the store does not answer, it logs a warning, and the instance expires."""
+        finish(self._registrar.stop())
+
+
+class Observation:
+    """The present instances of a service, and a new list after changes, also across outages."""
+
+    def __init__(self, observer: services.Observer) -> None:
+        self._observer = observer
+
+    def __enter__(self) -> Observation:
+        finish(self._observer.start())
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._observer.close()
+
+    def __iter__(self) -> Observation:
+        return self
+
+    def __next__(self) -> Listing[Instance]:
+        instances = finish(self._observer.next())
+        if instances is None:
+            raise StopIteration
+        return instances
+
+    def close(self) -> None:
+        """Ends the iteration, also while another thread or task waits in it."""
+        self._observer.close()
 
 
 class RateLimiter:

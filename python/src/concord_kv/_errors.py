@@ -58,7 +58,7 @@ class Busy(ConditionFailed):
 
 
 class Lost(ConditionFailed):
-    """The lock, leadership or job is no longer held."""
+    """The lock, leadership, job or registration is no longer held."""
 
 
 class Snooze(Exception):

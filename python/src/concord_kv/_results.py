@@ -2,27 +2,56 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any, Generic, Literal
+from typing import Any, Generic, Literal, TypeVar
 
 from ._typing import V
+
+_Item = TypeVar("_Item")
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A key with its value. `mod_revision` is that of its last write, and `expires_at` is by the store's clock."""
+    """A key with its value. `mod_revision` is that of its last write, and `expires_at` is by the store's clock.
+
+    After an eventual read, `age` says by about how many seconds it can be outdated. Otherwise it is `None`.
+    """
 
     key: str
     value: Any = field(repr=False)
     mod_revision: int
     expires_at: float | None
+    age: float | None = field(default=None, kw_only=True, compare=False, repr=False)
 
 
 class Records(list[Record]):
-    """The records of a scan, in the order of their keys. A watch after `revision` misses no change of them."""
+    """The records of a scan, in the order of their keys. A watch after `revision` misses no change of them.
 
-    def __init__(self, records: Iterable[Record], revision: int) -> None:
+    `age` is that of `Record`.
+    """
+
+    def __init__(self, records: Iterable[Record], revision: int, *, age: float | None = None) -> None:
         super().__init__(records)
         self.revision = revision
+        self.age = age
+
+
+class Listing(list[_Item]):
+    """The instances or the services of the registry, at `revision` or later. `age` is that of `Record`."""
+
+    def __init__(self, items: Iterable[_Item], revision: int, age: float | None = None) -> None:
+        super().__init__(items)
+        self.revision = revision
+        self.age = age
+
+
+@dataclass(frozen=True, slots=True)
+class Instance:
+    """An instance of a service. Its fencing `token` exceeds those of all earlier instances with this name."""
+
+    instance: str
+    value: Any = field(repr=False)
+    lease: int
+    token: int
 
 
 @dataclass(frozen=True, slots=True)

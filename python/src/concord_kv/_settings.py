@@ -12,8 +12,9 @@ from urllib.parse import unquote
 from ._errors import OpenError
 from ._times import Duration, seconds
 from ._transport.connection import Endpoint
+from ._transport.credentials import Path, TokenFile
 from ._transport.directory import Directory
-from ._transport.server import Certificates, Path, Server
+from ._transport.server import Certificates, Server
 
 TIMEOUT_DEFAULT = 10
 _UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
@@ -47,17 +48,28 @@ def of_directory(directory: Path, timeout: Duration) -> Settings:
     return Settings([Directory(os.fsdecode(directory))], seconds(timeout))
 
 
-def of_servers(urls: str | Iterable[str], token: str | None, timeout: Duration, certificates: Certificates) -> Settings:
+def of_servers(
+    urls: str | Iterable[str],
+    token: str | None,
+    timeout: Duration,
+    certificates: Certificates,
+    token_file: Path | None = None,
+) -> Settings:
+    if token is not None and token_file is not None:
+        raise ValueError("give either token or token_file")
+    source = token if token_file is None else TokenFile(token_file)
     if isinstance(urls, str):
         urls = [url for url in urls.split(",") if url.strip()]
-    return Settings([Server(url, token, certificates) for url in urls], seconds(timeout))
+    return Settings([Server(url, source, certificates) for url in urls], seconds(timeout))
 
 
 def of_environment(certificates: Certificates | None = None) -> Settings:
     endpoints = _variable("ENDPOINTS")
     directory = _variable("DATA_DIR")
     if endpoints and not directory:
-        return of_servers(endpoints, _variable("TOKEN"), _timeout(), _certificates(certificates))
+        token = _variable("TOKEN")
+        token_file = None if token else _variable("TOKEN_FILE")
+        return of_servers(endpoints, token, _timeout(), _certificates(certificates), token_file)
     if directory and not endpoints:
         return of_directory(directory, _timeout())
     raise OpenError("open_failed", "set exactly one of the variables CONCORD_ENDPOINTS and CONCORD_DATA_DIR")

@@ -6,7 +6,9 @@ from typing import Concatenate, Generic, ParamSpec, Protocol, TypeVar
 from ._client import Client
 from ._operations.claims import Claim
 from ._operations.locks import Holder
+from ._operations.registrations import Registrar
 from ._operations.transactions import Attempt
+from ._operations.watches import Watcher
 from ._times import Duration
 from ._typing import V
 from ._values import text
@@ -90,6 +92,45 @@ class BaseGuard:
     def is_held(self) -> bool:
         """Whether this process is still the holder, as far as it knows. Only fenced writes are safe."""
         return self._holder.is_held()
+
+
+class BaseWatch:
+    def __init__(self, watcher: Watcher) -> None:
+        self._watcher = watcher
+
+    @property
+    def age(self) -> float | None:
+        """For an eventual watch, by how many seconds the last answer of its node could be outdated, or `None`."""
+        return self._watcher.age
+
+
+class BaseRegistration:
+    def __init__(self, registrar: Registrar) -> None:
+        self.service: str = registrar.service
+        self.instance: str = registrar.instance
+        self._registrar = registrar
+
+    def __repr__(self) -> str:
+        return f"<Registration of {self._registrar.name}>"
+
+    @property
+    def lease(self) -> int | None:
+        """The lease that keeps the instance registered, or `None` while `check` fails."""
+        entry = self._registrar.registered()
+        return None if entry is None else entry.lease_id
+
+    @property
+    def token(self) -> int | None:
+        """The fencing token, or `None` while `check` fails. It rises when the instance is registered again."""
+        entry = self._registrar.registered()
+        return None if entry is None else entry.token
+
+    def check(self) -> None:
+        """Raises `Lost` unless the instance is registered, as far as this process knows.
+
+        If another error has ended the registration, such as `forbidden`, it raises that one.
+        """
+        self._registrar.check()
 
 
 class BaseJob(Generic[V]):

@@ -6,12 +6,13 @@ Its results and exceptions, and `escape_name`, are the same objects as in `conco
 from __future__ import annotations
 
 import asyncio
+import math
 import threading
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from typing import Any, Generic, Literal, cast, overload
 
 from . import _settings
-from ._client import Client
+from ._client import HURRIED_SECONDS, Client
 from ._drivers import T
 from ._drivers.tasks import Tasks
 from ._errors import (
@@ -29,15 +30,38 @@ from ._errors import (
     Wait,
 )
 from ._names import escape_name
-from ._operations import gets, joined_gets, limiters, locks, queues, schedules, transactions, watches
+from ._operations import (
+    gets,
+    joined_gets,
+    levels,
+    limiters,
+    locks,
+    queues,
+    registrations,
+    schedules,
+    services,
+    transactions,
+    watches,
+)
 from ._operations import keys as key_operations
 from ._operations.claimer import Rules
 from ._operations.claims import Claim
-from ._results import Decision, Enqueued, Event, JobInfo, QueueStatus, Record, Records, ScheduleInfo
+from ._operations.levels import Consistency
+from ._results import Decision, Enqueued, Event, Instance, JobInfo, Listing, QueueStatus, Record, Records, ScheduleInfo
 from ._settings import TIMEOUT_DEFAULT
-from ._shared import BaseConcord, BaseGuard, BaseJob, BaseQueue, BaseTransaction, WorkerDecorator
-from ._times import Duration, Time
-from ._transport.server import Certificates, Path
+from ._shared import (
+    BaseConcord,
+    BaseGuard,
+    BaseJob,
+    BaseQueue,
+    BaseRegistration,
+    BaseTransaction,
+    BaseWatch,
+    WorkerDecorator,
+)
+from ._times import Duration, Time, seconds
+from ._transport.credentials import Path
+from ._transport.server import Certificates
 from ._typing import V
 from ._workers import handlers
 from ._workers.async_handlers import InTask, InThread, is_async
@@ -56,11 +80,14 @@ __all__ = [
     "Event",
     "GiveUp",
     "Guard",
+    "Instance",
     "Job",
     "JobInfo",
+    "Listing",
     "Lock",
     "Lost",
     "NotFound",
+    "Observation",
     "OpenError",
     "OutcomeUnknown",
     "Queue",
@@ -68,6 +95,8 @@ __all__ = [
     "RateLimiter",
     "Record",
     "Records",
+    "Registration",
+    "Registry",
     "ScheduleInfo",
     "Transaction",
     "Unavailable",
@@ -99,8 +128,9 @@ def connect(
     ca_cert: Path | None = None,
     client_cert: Path | None = None,
     client_key: Path | None = None,
+    token_file: Path | None = None,
 ) -> Concord:
-    """Returns a handle for the servers of one cluster.
+    """Returns a handle for the servers of one cluster. Each new connection uses the present content of the PEM files.
 
     Args:
         endpoints: The URLs of nodes or of a proxy, as a list or separated by commas.
@@ -109,9 +139,10 @@ def connect(
         ca_cert: A PEM file with the authorities to trust for `https`, instead of those of the system.
         client_cert: A PEM file with a certificate for the servers to check.
         client_key: A PEM file with its key, unless `client_cert` has that too.
+        token_file: A file with the token, instead of `token`. It is read again when a server rejects the token.
     """
     certificates = Certificates(ca_cert, client_cert, client_key)
-    return Concord(Client(_settings.of_servers(endpoints, token, timeout, certificates), Tasks()))
+    return Concord(Client(_settings.of_servers(endpoints, token, timeout, certificates, token_file), Tasks()))
 
 
 def from_env() -> Concord:
@@ -132,17 +163,33 @@ class Concord(BaseConcord):
         """Releases the locks and jobs of this process, and closes its connections. Later calls fail."""
         await self._client.close()
 
-    async def get(self, key: str, default: object = None) -> Any:
-        """Returns the value, or `default` if the key is absent."""
-        return await gets.get(self._client, key, default, joined_gets.fetch_joined)
+    async def get(
+        self,
+        key: str,
+        default: object = None,
+        *,
+        consistency: Consistency | None = None,
+        max_staleness: Duration | None = None,
+    ) -> Any:
+        """Returns the value, or `default` if the key is absent. `record` also tells the age of an eventual read.
+
+        Args:
+            consistency: "eventual" lets one node answer, also without a quorum. The default is linearizable.
+            max_staleness: Makes the read eventual, and fails if the answer could be older than this.
+        """
+        if consistency is None and max_staleness is None:
+            return await gets.get(self._client, key, default, joined_gets.fetch_joined)
+        return await key_operations.get(self._client, key, default, levels.query_of(consistency, max_staleness))
 
     async def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
         """Returns the values of those keys that exist, all at one revision."""
         return await key_operations.get_many(self._client, keys)
 
-    async def record(self, key: str) -> Record | None:
-        """Returns the value with its revision and its deadline."""
-        return await key_operations.record(self._client, key)
+    async def record(
+        self, key: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Record | None:
+        """Returns the value with its revision and its deadline. The options are those of `get`."""
+        return await key_operations.record(self._client, key, levels.query_of(consistency, max_staleness))
 
     async def put(
         self,
@@ -191,23 +238,45 @@ class Concord(BaseConcord):
         """
         return await key_operations.increment(self._client, key, delta, ttl)
 
-    async def scan(self, prefix: str = "", limit: int | None = None) -> Records:
+    async def scan(
+        self,
+        prefix: str = "",
+        limit: int | None = None,
+        *,
+        consistency: Consistency | None = None,
+        max_staleness: Duration | None = None,
+    ) -> Records:
         """Returns the records with a prefix, all at one revision.
 
         Args:
             prefix: The start of their keys.
             limit: The most records to return. Without it, all are read into memory.
+            consistency: "eventual" lets one node answer, also without a quorum. The default is linearizable.
+            max_staleness: Makes the read eventual, and fails if the answer could be older than this.
         """
-        return await key_operations.scan(self._client, prefix, limit)
+        level = levels.query_of(consistency, max_staleness)
+        return await key_operations.scan(self._client, prefix, limit, level=level)
 
-    def watch(self, prefix: str = "", after: int | None = None) -> Watch:
+    def watch(
+        self,
+        prefix: str = "",
+        after: int | None = None,
+        *,
+        initial: bool = False,
+        consistency: Consistency | None = None,
+        max_staleness: Duration | None = None,
+    ) -> Watch:
         """Follows the changes of keys.
 
         Args:
             prefix: The start of the keys.
             after: The revision after which it begins. Without it, it begins at the start of the `async with` block.
+            initial: Whether it begins with a put for each present value, the oldest first. All are read into memory.
+            consistency: "eventual" follows one node, also without a quorum. By default, it leaves such a node.
+            max_staleness: Makes the watch eventual, and leaves a node that could be further behind than this.
         """
-        return Watch(watches.Watcher(self._client, prefix, after))
+        level = levels.query_of(consistency, max_staleness)
+        return Watch(watches.Watcher(self._client, prefix, after, initial, level))
 
     async def transaction(self, function: Callable[[Transaction], Awaitable[T]]) -> T:
         """Runs a function as a serializable transaction, again after each conflict, and returns its result."""
@@ -226,6 +295,14 @@ class Concord(BaseConcord):
     def election(self, name: str) -> Election:
         """Returns the election of this name."""
         return Election(self._client, name)
+
+    def registry(self, *, ttl: Duration = 10) -> Registry:
+        """Returns the service registry, which lists each instance of a service while it is alive.
+
+        Args:
+            ttl: How long after a crash the instances that it has registered are still listed.
+        """
+        return Registry(self._client, ttl)
 
     def rate_limiter(
         self, name: str, rate: int, per: Duration = 1, burst: int | None = None, *, stagger: bool = False
@@ -271,11 +348,8 @@ class Concord(BaseConcord):
         return await self._runner.run_until_idle()
 
 
-class Watch:
+class Watch(BaseWatch):
     """Each change once and in order, also across outages. Raises `Compacted` if the history has lost one."""
-
-    def __init__(self, watcher: watches.Watcher) -> None:
-        self._watcher = watcher
 
     async def __aenter__(self) -> Watch:
         await self._watcher.start()
@@ -392,6 +466,105 @@ class Election:
     async def leader(self) -> Any:
         """Returns the value of the leader, or `None`."""
         return await locks.leader(self._client, self.name)
+
+
+class Registry:
+    """The running instances of services. The name `ID#NAME` is a service of a tenant."""
+
+    def __init__(self, client: Client, ttl: Duration) -> None:
+        self._client = client
+        self._ttl = ttl
+
+    def register(self, service: str, instance: str, value: object) -> Registration:
+        """Registers an instance with a value such as its address, and replaces an instance of that name.
+
+        Await the result, or use it in `async with`.
+        """
+        return Registration(registrations.Registrar(self._client, service, instance, value, self._ttl))
+
+    async def instances(
+        self, service: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Listing[Instance]:
+        """Returns the instances, in the order of their names. The options are those of `Concord.get`."""
+        return await services.instances(self._client, service, levels.query_of(consistency, max_staleness))
+
+    async def services(
+        self, prefix: str = "", *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Listing[tuple[str, int]]:
+        """Returns the services that have instances, in order, each with the number of its instances.
+
+        Args:
+            prefix: The start of their names. `ID#` selects the services of a tenant.
+            consistency: "eventual" lets one node answer, also without a quorum. The default is linearizable.
+            max_staleness: Makes the read eventual, and fails if the answer could be older than this.
+        """
+        return await services.services(self._client, prefix, levels.query_of(consistency, max_staleness))
+
+    def watch(
+        self, service: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Observation:
+        """Follows the instances of a service. The options are those of `Concord.watch`."""
+        return Observation(services.Observer(self._client, service, levels.query_of(consistency, max_staleness)))
+
+
+class Registration(BaseRegistration):
+    """An `instance` of a `service` that this process renews, until `deregister` or the end of its `async with` block.
+
+    If it expires, it is registered again. If another client removes or replaces it, the registration ends.
+    """
+
+    def __await__(self) -> Generator[Any, None, Registration]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Registration:
+        await self._registrar.start()
+        return self
+
+    async def __aexit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        await self._registrar.stop(None if error is None else HURRIED_SECONDS)
+
+    async def update(self, value: object) -> int:
+        """Changes the value that others see, and returns the revision. Raises `Lost` unless it is registered."""
+        return await self._registrar.update(value)
+
+    async def ended(self, timeout: Duration | None = None) -> bool:
+        """Waits until the registration has ended for good. `check` then raises the reason.
+
+        Args:
+            timeout: The time after which it returns false. Without it, it waits without limit.
+        """
+        return await self._registrar.ended(math.inf if timeout is None else seconds(timeout))
+
+    async def deregister(self) -> None:
+        """Removes the instance. If the store does not answer, it logs a warning, and the instance expires."""
+        await self._registrar.stop()
+
+
+class Observation:
+    """The present instances of a service, and a new list after changes, also across outages."""
+
+    def __init__(self, observer: services.Observer) -> None:
+        self._observer = observer
+
+    async def __aenter__(self) -> Observation:
+        await self._observer.start()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._observer.close()
+
+    def __aiter__(self) -> Observation:
+        return self
+
+    async def __anext__(self) -> Listing[Instance]:
+        instances = await self._observer.next()
+        if instances is None:
+            raise StopAsyncIteration
+        return instances
+
+    async def close(self) -> None:
+        """Ends the iteration, also while another thread or task waits in it."""
+        self._observer.close()
 
 
 class RateLimiter:

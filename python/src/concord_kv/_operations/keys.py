@@ -13,6 +13,7 @@ from .._times import Duration, encode_duration
 from .._transport.call import Call
 from .._transport.messages import Request
 from .._values import Fields, check_count, decode_key, decode_value, encode_value, integer, items, text
+from .levels import with_level
 
 _PAGE_RECORDS = 1000
 _READ_KEYS_MAX = 500
@@ -52,9 +53,10 @@ def put_step(key: str, value: object, ttl: Duration | None) -> Fields:
     return {"put": {"key": text(key, "a key"), **put_fields(value, ttl)}}
 
 
-def decode_record(fields: Fields) -> Record:
+def decode_record(fields: Fields, age: float | None = None) -> Record:
     expires_at = fields.get("expires_at")
-    return Record(decode_key(fields), decode_value(fields), fields["mod_revision"], expires_at and expires_at / 1000)
+    deadline = expires_at and expires_at / 1000
+    return Record(decode_key(fields), decode_value(fields), fields["mod_revision"], deadline, age=age)
 
 
 async def find(client: Client, key: str, query: str = "") -> Fields | None:
@@ -78,14 +80,11 @@ async def find_at(client: Client, key: str, revision: int | None) -> tuple[Field
         return await find(client, key, f"?revision={revision}"), revision
     call = client.call(Request("GET", path_of(key)))
     found = await record_of(call)
-    revision = call.response.revision()
-    if revision is None:
-        raise Error("bad_response", "the answer lacks X-Concord-Revision: let the proxy pass on this header")
-    return found, revision
+    return found, call.response.required_revision()
 
 
-async def get(client: Client, key: str, default: object) -> Any:
-    found = await find(client, key)
+async def get(client: Client, key: str, default: object, level: str = "") -> Any:
+    found = await find(client, key, with_level("", level))
     return default if found is None else decode_value(found)
 
 
@@ -119,9 +118,10 @@ async def find_many(wanted: list[str], read: Callable[[list[str]], Operation[Fie
     return records
 
 
-async def record(client: Client, key: str) -> Record | None:
-    found = await find(client, key, "?with_ttl")
-    return None if found is None else decode_record(found)
+async def record(client: Client, key: str, level: str = "") -> Record | None:
+    call = client.call(Request("GET", with_level(f"{path_of(key)}?with_ttl", level)))
+    found = await record_of(call)
+    return None if found is None else decode_record(found, call.response.age())
 
 
 async def put(
@@ -159,15 +159,17 @@ def check_limit(limit: int | None) -> None:
         raise ValueError("limit must not be negative")
 
 
-async def scan(client: Client, prefix: str, limit: int | None, revision: int | None = None) -> Records:
+async def scan(client: Client, prefix: str, limit: int | None, revision: int | None = None, level: str = "") -> Records:
     check_limit(limit)
     page_records = _PAGE_RECORDS if limit is None else min(max(limit, 1), _PAGE_RECORDS)
-    path = f"/kv?with_ttl&limit={page_records}&prefix={quote(text(prefix, 'a prefix'))}"
-    position = "" if revision is None else f"&revision={revision}"
+    path = with_level(f"/kv?with_ttl&limit={page_records}&prefix={quote(text(prefix, 'a prefix'))}", level)
+    call = client.call(Request("GET", path if revision is None else f"{path}&revision={revision}"))
+    page = await call.run()
+    # All pages show the revision of the first one.
+    age = call.response.age()
     records: list[Record] = []
     while True:
-        page = await client.read(path + position)
-        records.extend(map(decode_record, page["items"]))
+        records.extend(decode_record(item, age) for item in page["items"])
         if page["next_cursor"] is None or (limit is not None and len(records) >= limit):
-            return Records(records[:limit], page["revision"])
-        position = "&" + urlencode({"cursor": page["next_cursor"]})
+            return Records(records[:limit], page["revision"], age=age)
+        page = await client.read(f"{path}&{urlencode({'cursor': page['next_cursor']})}")

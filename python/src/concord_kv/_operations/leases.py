@@ -96,7 +96,7 @@ class Lease(ABC):
                 return error
             self.scope.end()
         else:
-            self._renewed_at = requested_at
+            self._renewed_at = max(self._renewed_at, requested_at)
         return None
 
     async def _keep_alive(self) -> None:

@@ -37,7 +37,11 @@ class Holder(Lease):
             await self.client.send(self.renewal(f"{self.path}/keep_alive", {}), self.scope)
         elif self.is_held():
             # This route also notices a key that was deleted.
-            await self.client.send(self.renewal(f"{self._queue_path}/keep_alive", {"lease": self.lease_id}), self.scope)
+            request = self.renewal(f"{self._queue_path}/keep_alive", {"lease": self.lease_id})
+            held = await self.client.send(request, self.scope)
+            # A store from a backup has the key with another token, so the fence of this holder is false there.
+            if held["token"] != self.token:
+                self.scope.end()
 
     def is_held(self) -> bool:
         """Once this was false, it stays so, even if a late renewal succeeds."""
@@ -134,6 +138,8 @@ class Acquisition:
                     raise Unavailable("timeout", f"{self._name} expires before it is acquired: use a longer ttl")
             except ConditionFailed as error:
                 if steady_clock() >= deadline:
+                    # The release of the lease follows, so this client does not stay in the queue.
+                    error.details.pop("queued", None)
                     raise Busy(error.code, error.message, error.details) from None
                 outage.end()
             except Unavailable as error:
@@ -156,11 +162,16 @@ class Acquisition:
         if wait:
             body["wait"] = encode_duration(wait)
         try:
-            holder.accept(await self._client.send(Request("POST", self._path, body, wait=wait), scope))
+            held = await self._client.send(Request("POST", self._path, body, wait=wait), scope)
         except NotFound as error:
             if error.code != "lease_not_found":
                 raise
             holder.scope.end()
+            return False
+        # The store extends leases by an outage. So a waiter whose renewals have failed can still have its position.
+        if not holder.is_alive() and (failure := await holder.try_renewal()):
+            raise failure
+        holder.accept(held)
         return holder.is_held()
 
 

@@ -28,6 +28,8 @@ class Outage:
         await self._sleep(max(backoff, retry_after(error)))
 
     def end(self) -> None:
+        if self._failures >= _FAILURES_BEFORE_WARNING:
+            log.info("%s has reached the store again", self._work)
         self._failures = 0
 
     async def outlast(self, run: Callable[[], Operation[T]], goes_on: Callable[[], bool]) -> T:

@@ -1,6 +1,7 @@
 """A watch, as a series of long polls. It holds one page of events, and continues on any node without a gap."""
 
 from collections import deque
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 from .._client import Client
@@ -10,6 +11,8 @@ from .._times import encode_duration
 from .._transport.messages import Request
 from .._transport.scope import Scope
 from .._values import Fields, decode_key, decode_value, integer, text
+from . import keys
+from .levels import with_level
 from .outages import Outage
 
 # This also bounds how long a silent server delays a watch.
@@ -17,8 +20,14 @@ POLL_SECONDS = 5
 
 
 class Watcher:
-    def __init__(self, client: Client, prefix: str, after: int | None) -> None:
+    def __init__(self, client: Client, prefix: str, after: int | None, initial: bool = False, level: str = "") -> None:
+        if initial and after is not None:
+            raise ValueError("a watch begins either with the present values or after a revision")
+        # That of the last answer.
+        self.age: float | None = None
         self._client = client
+        self._level = level
+        self._is_initial = initial
         self._query: Fields = {"prefix": text(prefix, "a prefix")}
         if after is not None:
             self._query["after"] = integer(after, "after")
@@ -30,7 +39,7 @@ class Watcher:
     async def start(self) -> None:
         """Fixes the position, so that the watch has every later change."""
         if not self._has_started:
-            await self._poll(0)
+            await (self._read_present() if self._is_initial else self._poll(0))
             self._has_started = True
 
     async def next(self) -> Event | None:
@@ -49,7 +58,7 @@ class Watcher:
         self._scope.end()
 
     async def _wait_for_events(self) -> None:
-        outage = Outage(self._scope.pause, "a watch")
+        outage = Outage(self._scope.pause, f"the watch of {self._query['prefix']!r}")
         while not self._events:
             try:
                 await self._poll(POLL_SECONDS)
@@ -57,19 +66,42 @@ class Watcher:
             except Unavailable as error:
                 await outage.pause(error)
 
+    async def _read_present(self) -> None:
+        records = await keys.scan(self._client, self._query["prefix"], None, level=self._level)
+        # In this order, a watch that continues after the revision of an event misses no later value.
+        records.sort(key=lambda record: record.mod_revision)
+        self._events.extend(Event("put", record.key, record.value, record.mod_revision) for record in records)
+        self._query["after"] = records.revision
+        self.age = records.age
+
     async def _poll(self, wait: float) -> None:
-        self._events.extend(await poll(self._client, self._query, wait, self._scope))
+        page = await read_page(self._client, self._query, wait, self._scope, self._level)
+        self._events.extend(page.events)
+        self.age = page.age
+
+
+class Page(NamedTuple):
+    events: list[Event]
+    age: float | None
+
+
+async def read_page(
+    client: Client, query: Fields, wait: float, scope: Scope | None, level: str, timeout: float | None = None
+) -> Page:
+    """Returns the next events, and moves the field `after` of the query past them."""
+    path = with_level(f"/watch?{urlencode(query)}&wait={encode_duration(wait or 0.001)}", level)
+    call = client.call(Request("GET", path, wait=wait, timeout=timeout), scope)
+    page = await call.run()
+    events = [_decode(event) for event in page["events"]]
+    query["after"] = page["position"]
+    return Page(events, call.response.age())
 
 
 async def poll(
     client: Client, query: Fields, wait: float, scope: Scope | None = None, timeout: float | None = None
 ) -> list[Event]:
-    """Returns the next page of events, and moves the field `after` of the query past it."""
-    path = f"/watch?{urlencode(query)}&wait={encode_duration(wait or 0.001)}"
-    page = await client.send(Request("GET", path, wait=wait, timeout=timeout), scope)
-    events = [_decode(event) for event in page["events"]]
-    query["after"] = page["position"]
-    return events
+    """Does the same at the default level."""
+    return (await read_page(client, query, wait, scope, "", timeout)).events
 
 
 def _decode(fields: Fields) -> Event:

@@ -38,6 +38,8 @@ class Call:
         self._write_id = request.write_id
         # The attempts that were sent, and are not known to have written nothing.
         self._open_writes = 0
+        # The token that the last attempt had from a file.
+        self._token = ""
 
     async def run(self) -> Fields:
         """Returns the data of the answer. After an error, another run continues with the same write id."""
@@ -75,6 +77,12 @@ class Call:
             try:
                 return await self._attempt(endpoint)
             except (OSError, Error) as failure:
+                if self._finds_new_token(endpoint, failure):
+                    if not self._open_writes:
+                        continue
+                    # The store may not know the write id for the new token, so a retry could apply a second time.
+                    message = "the write may have been applied, and its token was replaced before an answer came"
+                    raise OutcomeUnknown("outcome_unknown", message, {"reason": "forgotten"}) from None
                 if not self._may_pass(failure):
                     if self._open_writes and isinstance(failure, Error) and failure.code in _BEFORE_THE_STORE:
                         self._causes[endpoint] = failure
@@ -82,6 +90,22 @@ class Call:
                     raise
                 if not await self._prepare_retry(endpoint, failure):
                     raise self._give_up(failure) from failure
+
+    def _finds_new_token(self, endpoint: Endpoint, failure: Exception) -> bool:
+        """Reads the token file again after `unauthorized`. Returns whether it has another token than the attempt."""
+        file = endpoint.token_file
+        if file is None or not isinstance(failure, Error) or failure.code != "unauthorized":
+            return False
+        file.reload()
+        return file.token != self._token
+
+    def _headers(self, endpoint: Endpoint) -> str:
+        if endpoint.token_file is None:
+            return endpoint.headers
+        # All attempts of a write need the same token, once one of them may have arrived.
+        if not self._open_writes:
+            self._token = endpoint.token_file.token
+        return f"{endpoint.headers}{endpoint.token_header}{self._token}\r\n"
 
     def _may_pass(self, failure: Exception) -> bool:
         if isinstance(failure, Error):
@@ -116,7 +140,7 @@ class Call:
             if self._scope:
                 self._scope.connection = connection
                 self._check_open()
-            headers = endpoint.headers
+            headers = self._headers(endpoint)
             if request.is_write:
                 headers += f"x-concord-write-id: {self._write_id}\r\n"
                 self._open_writes += 1

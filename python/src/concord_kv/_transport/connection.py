@@ -13,6 +13,7 @@ import httptools
 
 from .._drivers import Driver, TimedOut
 from .._times import steady_clock
+from .credentials import TokenFile
 from .messages import Response
 
 RESPONSE_BYTES_MAX = 512 << 20
@@ -45,6 +46,9 @@ class Endpoint(Protocol):
     name: str
     base_path: str
     headers: str
+    # If the token comes from a file, `headers` lacks it. Each attempt then adds it after `token_header`.
+    token_file: TokenFile | None
+    token_header: str
     # Whether a connection can break without notice.
     is_remote: bool
 

@@ -12,6 +12,7 @@ from .._drivers import Driver
 from .._errors import OpenError
 from . import program
 from .connection import Connection, Timeouts
+from .credentials import TokenFile
 from .presence import Presence, running_server
 
 _SOCKET = "http.sock"
@@ -30,6 +31,8 @@ _FINISH_REQUESTS_MAX = 600
 class Directory:
     base_path = ""
     headers = _HEADERS
+    token_file: TokenFile | None = None
+    token_header = ""
     is_remote = False
 
     def __init__(self, path: str) -> None:

@@ -97,8 +97,22 @@ class Response:
         raise error
 
     def revision(self) -> int | None:
+        return self._number(b"x-concord-revision")
+
+    def required_revision(self) -> int:
+        revision = self.revision()
+        if revision is None:
+            raise Error("bad_response", "the answer lacks X-Concord-Revision: let the proxy pass on this header")
+        return revision
+
+    def age(self) -> float | None:
+        """Returns how many seconds the data of an eventual read can be behind. Release 0.9 does not say that."""
+        age_ms = self._number(b"x-concord-staleness-ms")
+        return None if age_ms is None else age_ms / 1000
+
+    def _number(self, header: bytes) -> int | None:
         for name, value in self.headers.items():
-            if name.lower() == b"x-concord-revision" and value.isdigit():
+            if name.lower() == header and value.isdigit():
                 return int(value)
         return None
 

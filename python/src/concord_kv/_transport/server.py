@@ -1,7 +1,6 @@
 """A server on the network: its URL, its credentials and TLS."""
 
 import base64
-import os
 import re
 import socket
 import ssl
@@ -12,11 +11,9 @@ from typing import Any
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 from .._drivers import Driver
-from .._errors import OpenError
 from .._values import text
 from .connection import Connection, Timeouts
-
-Path = str | os.PathLike[str]
+from .credentials import Path, Tls, TokenFile, check_token
 
 
 @dataclass(frozen=True)
@@ -27,30 +24,24 @@ class Certificates:
     client_cert: Path | None
     client_key: Path | None
 
-    def load(self) -> ssl.SSLContext:
-        if self.client_key and not self.client_cert:
-            raise ValueError("a client key needs a client certificate")
-        try:
-            context = ssl.create_default_context(cafile=self.ca_cert)
-            if self.client_cert:
-                # Without a password, OpenSSL would ask for one at the terminal.
-                context.load_cert_chain(self.client_cert, self.client_key, password="")
-        except OSError as error:
-            message = f"cannot load the certificates: {error}; name readable PEM files, with a key without password"
-            raise OpenError("open_failed", message) from error
-        return context
-
 
 class Server:
     is_remote = True
 
-    def __init__(self, url: str, token: str | None, certificates: Certificates) -> None:
+    def __init__(self, url: str, token: str | TokenFile | None, certificates: Certificates) -> None:
         parts = _split(text(url, "an endpoint").strip())
         authority = parts.netloc.rpartition("@")[2]
         self.base_path = quote(parts.path.rstrip("/"), safe="/%")
         self.name = f"{parts.scheme}://{authority}{self.base_path}"
-        self.headers = f"host: {authority}\r\n{_credentials(parts, token)}"
-        self._tls = certificates.load() if parts.scheme == "https" else None
+        self.headers = f"host: {authority}\r\n{_proxy_user(parts)}"
+        # The user of a proxy takes the usual header.
+        self.token_header = "authorization: Bearer " if parts.username is None else "x-api-key: "
+        self.token_file = token if isinstance(token, TokenFile) else None
+        if token is not None and not isinstance(token, TokenFile):
+            self.headers += f"{self.token_header}{check_token(token)}\r\n"
+        self._tls: Tls | None = None
+        if parts.scheme == "https":
+            self._tls = Tls(certificates.ca_cert, certificates.client_cert, certificates.client_key)
         self._host = str(parts.hostname)
         self._port = parts.port or (443 if self._tls else 80)
         self._failures = 0
@@ -85,7 +76,7 @@ class Server:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await connection.connect(address, timeouts)
             if self._tls:
-                await connection.start_tls(self._tls, self._host, timeouts)
+                await connection.start_tls(self._tls.context(), self._host, timeouts)
         except BaseException:
             connection.close()
             raise
@@ -104,14 +95,8 @@ def _split(url: str) -> SplitResult:
     raise ValueError("an endpoint must have the form http://HOST:PORT or https://HOST:PORT")
 
 
-def _credentials(url: SplitResult, token: str | None) -> str:
-    """Returns the headers for the token, and for the user of a proxy."""
-    if token is not None:
-        token = text(token, "the token").strip()
-        if not re.fullmatch(r"[!-~]+", token):
-            raise ValueError("the token must be printable ASCII without spaces")
+def _proxy_user(url: SplitResult) -> str:
     if url.username is None:
-        return f"authorization: Bearer {token}\r\n" if token else ""
+        return ""
     user = base64.b64encode(unquote(f"{url.username}:{url.password or ''}").encode()).decode()
-    proxy = f"authorization: Basic {user}\r\n"
-    return f"{proxy}x-api-key: {token}\r\n" if token else proxy
+    return f"authorization: Basic {user}\r\n"

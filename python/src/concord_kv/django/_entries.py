@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from .._client import Client
-from .._errors import Error
+from .._errors import Error, OutcomeUnknown
 from .._log import log
 from .._operations import gets
 from .._operations import keys as key_operations
@@ -98,11 +98,21 @@ class Entries:
 
     async def set_many(self, values: Mapping[str, Stored], ttl: float | None) -> list[str]:
         """Returns the keys whose values can never fit. Their old values are deleted, because they are outdated."""
+        written: list[str] = []
+        try:
+            return await self._set_in_parts(values, ttl, written)
+        except Error as error:
+            if not written or error.may_have_written:
+                raise
+            message = f"{len(written)} of {len(values)} entries were written before this error: {error.message}"
+            raise OutcomeUnknown(error.code, message, {**error.details, "may_have_written": True}) from error
+
+    async def _set_in_parts(self, values: Mapping[str, Stored], ttl: float | None, written: list[str]) -> list[str]:
         failed: list[str] = []
         done = 0
         try:
             for batch in self._batches(values):
-                failed += await self._set(batch, ttl)
+                failed += await self._set(batch, ttl, written)
                 done += len(batch)
         except Error as error:
             if error.code == "quota_exceeded":
@@ -125,14 +135,15 @@ class Entries:
         if batch:
             yield batch
 
-    async def _set(self, batch: dict[str, Stored], ttl: float | None) -> list[str]:
+    async def _set(self, batch: dict[str, Stored], ttl: float | None, written: list[str]) -> list[str]:
         try:
             await self._put(batch, ttl)
         except TooLarge:
             if len(batch) > 1:
-                return [failed for key in batch for failed in await self._set({key: batch[key]}, ttl)]
+                return [failed for key in batch for failed in await self._set({key: batch[key]}, ttl, written)]
             self._warn_of(*batch.items())
             return list(batch)
+        written.extend(batch)
         return []
 
     async def add(self, key: str, stored: Stored, ttl: float | None) -> bool:

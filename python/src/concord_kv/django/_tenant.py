@@ -95,7 +95,7 @@ class Tenant:
             f"the token may not use the cache ({refusal.message}): have an administrator run `{create}`, unless the "
             f"tenant exists, and use the token of `concord token create --name {self.id} --role tenant_{self.id}`"
         )
-        return Error(refusal.code, message, {**refusal.details, _COMMAND: create})
+        return type(refusal)(refusal.code, message, {**refusal.details, _COMMAND: create})
 
     async def _read(self) -> Fields | None:
         try:

@@ -1,0 +1,113 @@
+"""Reads and observes the service registry."""
+
+from urllib.parse import urlencode
+
+from .._client import Client
+from .._errors import Compacted, Error, Unavailable
+from .._names import name_segment
+from .._results import Instance, Listing
+from .._times import steady_clock
+from .._transport.messages import Request
+from .._transport.scope import Scope
+from .._values import Fields, decode_value, text
+from . import watches
+from .levels import with_level
+from .outages import Outage
+
+# In a burst of changes, an observer reads about ten lists a second.
+_LIST_INTERVAL_SECONDS = 0.1
+
+
+def path(service: str) -> str:
+    return f"/services/{name_segment(service, 'the name of a service')}"
+
+
+def key_prefix(service: str) -> str:
+    """Returns the start of the keys of its instances, as docs/reference/keys.md lists them."""
+    tenant, _, name = service.rpartition("#")
+    return f"{tenant}:service:{name}#" if tenant else f"service:{name}#"
+
+
+async def instances(client: Client, service: str, level: str, scope: Scope | None = None) -> Listing[Instance]:
+    call = client.call(Request("GET", with_level(path(service), level)), scope)
+    answer = await call.run()
+    found = (Instance(it["instance"], decode_value(it), it["lease"], it["token"]) for it in answer["instances"])
+    return Listing(found, call.response.required_revision(), call.response.age())
+
+
+async def services(client: Client, prefix: str, level: str) -> Listing[tuple[str, int]]:
+    query = urlencode({"prefix": prefix}) if text(prefix, "a prefix") else ""
+    call = client.call(Request("GET", with_level(f"/services?{query}" if query else "/services", level)))
+    answer = await call.run()
+    found = ((it["service"], it["instances"]) for it in answer["services"])
+    return Listing(found, call.response.required_revision(), call.response.age())
+
+
+class Observer:
+    """Reads the list again after a watch has shown a change. So a slow reader gets the present, and no backlog."""
+
+    def __init__(self, client: Client, service: str, level: str) -> None:
+        path(service)
+        self._client = client
+        self._service = service
+        self._level = level
+        self._query: Fields = {"prefix": key_prefix(service)}
+        self._scope = Scope(client.driver)
+        self._is_closed = False
+        self._has_started = False
+        # Whether the instances may differ from the last list.
+        self._is_outdated = True
+        self._next_read = 0.0
+        # A text, because the caller may change its list, and because Python counts 1 and True as equal.
+        self._last = ""
+        self._undelivered: Listing[Instance] | None = None
+
+    async def start(self) -> None:
+        """Reads the first list. Unlike later reads, this one fails in an outage."""
+        if not self._has_started:
+            await self._read()
+            self._has_started = True
+
+    async def next(self) -> Listing[Instance] | None:
+        """Returns `None` once the observer is closed."""
+        try:
+            await self.start()
+            await self._wait_for_list()
+        except Error:
+            if not self._is_closed:
+                raise
+        found = self._undelivered
+        self._undelivered = None
+        return None if self._is_closed else found
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._scope.end()
+
+    async def _wait_for_list(self) -> None:
+        outage = Outage(self._scope.pause, f"the watch of the service {self._service!r}")
+        while self._undelivered is None:
+            try:
+                await (self._read() if self._is_outdated else self._poll())
+                outage.end()
+            except Unavailable as error:
+                await outage.pause(error)
+
+    async def _read(self) -> None:
+        if (pause := self._next_read - steady_clock()) > 0:
+            await self._scope.pause(pause)
+        self._next_read = steady_clock() + _LIST_INTERVAL_SECONDS
+        found = await instances(self._client, self._service, self._level, self._scope)
+        self._query["after"] = found.revision
+        self._is_outdated = False
+        content = repr([(it.instance, it.value, it.lease, it.token) for it in found])
+        if content != self._last:
+            self._last = content
+            self._undelivered = found
+
+    async def _poll(self) -> None:
+        try:
+            page = await watches.read_page(self._client, self._query, watches.POLL_SECONDS, self._scope, self._level)
+            self._is_outdated = bool(page.events)
+        except Compacted:
+            self._is_outdated = True
