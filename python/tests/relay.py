@@ -5,10 +5,12 @@ import http.client
 import http.server
 import json
 import sys
+import threading
 
 from processes import background
 
 LOSE = object()
+LARGE_BYTES = 256 << 10
 
 
 def rejection(status, code, **details):
@@ -30,6 +32,9 @@ class Relay(http.server.ThreadingHTTPServer):
         self.intercept = lambda path, body: None
         # Is sent before each answer of the node.
         self.interim = b""
+        # While this event is not set, an answer slows to ten bytes a second after its first 256 KiB.
+        self.passes_large_answers = threading.Event()
+        self.passes_large_answers.set()
         background(self.serve_forever, 0.02)
 
     def handle_error(self, *details):
@@ -65,6 +70,13 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.send_header("X-Concord-Revision", revision)
         self.send_header("Transfer-Encoding", "chunked")
         self.end_headers()
-        self.wfile.write(b"%x\r\n%s\r\n0\r\n\r\n" % (len(content), content))
+        chunks = b"%x\r\n%s\r\n0\r\n\r\n" % (len(content), content)
+        sent = LARGE_BYTES
+        self.wfile.write(chunks[:sent])
+        while sent < len(chunks) and not self.server.passes_large_answers.wait(0.1):
+            self.wfile.write(chunks[sent : sent + 1])
+            sent += 1
+        if sent < len(chunks):
+            self.wfile.write(chunks[sent:])
 
     do_GET = do_PUT = do_POST = do_DELETE = forward
