@@ -19,7 +19,7 @@ MODULES = {
 }
 # Settings and tests refer to these by name. Celery, kombu, Django and pytest define how they are called.
 PLUGINS = {
-    "concord_kv.celery": ["Backend", "Transport"],
+    "concord_kv.celery": ["Backend", "ResultLost", "StoreFull", "Transport"],
     "concord_kv.django.cache": ["Cache"],
     "concord_kv.pytest_plugin": ["concord", "concord_directory", "concord_redirect"],
 }

@@ -1,6 +1,7 @@
 """The application of the tests with real workers. Its tasks leave their traces as files, which need no store."""
 
 import base64
+import functools
 import json
 import os
 import signal
@@ -84,6 +85,49 @@ def create(uri, traces, backend=None, **settings):
             raise self.retry(countdown=0.1)
         trace(name, self)
         return base64.b64encode(os.urandom(size * 3 // 4)).decode()
+
+    @task
+    def grow(self, *arguments, retries=0, countdown=0.1):
+        """Like `noise`, but each start leaves a trace, with the id of the task and the number of its retry."""
+        with (traces / "runs").open("a") as file:
+            print(self.request.id, self.request.retries, file=file)
+        if self.request.retries < retries:
+            raise self.retry(countdown=countdown)
+        return base64.b64encode(os.urandom(arguments[-1] * 3 // 4)).decode()
+
+    @task
+    def loop(self, *arguments):
+        """Keeps sending itself, in the way that its last argument names."""
+        way = arguments[-1]
+        trace(way, self)
+        itself = app.signature("loop", [way])
+        if way == "retry":
+            raise self.retry(countdown=0, max_retries=1 << 30)
+        if way == "replace":
+            raise self.replace(itself)
+        if way == "chain":
+            itself |= app.signature("echo")
+        itself.apply_async(link=app.signature("echo") if way == "link" else None)
+
+    def afterwards(function):
+        """Like a decorator that sends a task when its transaction has committed."""
+
+        @functools.wraps(function)
+        def wrapper(self, name):
+            function(self, name)
+            app.signature("echo", [name]).delay()
+
+        return wrapper
+
+    @task
+    @afterwards
+    def decorated(self, name):
+        trace(name, self)
+
+    @task
+    def undecorated(self, name):
+        trace(name, self)
+        app.signature("echo", [name]).delay()
 
     @task
     def flood(self):

@@ -91,6 +91,11 @@ class Shop:
         path = self.traces / name
         return [line == "True" for line in path.read_text().split()] if path.exists() else []
 
+    def runs(self):
+        """Returns the id and the retry of each start of the task `grow`."""
+        path = self.traces / "runs"
+        return [tuple(line.split()) for line in path.read_text().splitlines()] if path.exists() else []
+
     def open_gate(self, name="gate"):
         (self.traces / name).touch()
 

@@ -199,6 +199,29 @@ def test_a_worker_that_has_lost_its_lease_reconnects(shop, db):
     wait_for(lambda: is_drained(db))
 
 
+def test_a_connection_of_gevent_closes_after_the_end_of_the_thread_that_has_opened_it(script):
+    """The thread that renews the leases of a worker leaves such connections when the worker reconnects."""
+    code = """
+        import gc, gevent, socket
+        from concord_kv._drivers.native import native_threads
+        from concord_kv._transport.connection import Connection
+
+        async def connect():
+            made.extend([gevent.get_hub(), *(Connection(driver, socket.socket()) for _ in range(2))])
+
+        made, errors, driver = [], [], native_threads()
+        sys.unraisablehook = errors.append
+        driver.spawn(connect(), "renewals")
+        while not made or made[0].loop:
+            gevent.sleep(0.01)
+        made.pop().close()
+        made.clear()
+        gc.collect()
+        print(errors)
+    """
+    assert script(code, before="import gevent.monkey\ngevent.monkey.patch_all()").result() == "[]"
+
+
 def test_an_idle_worker_binds_its_queue_again_after_a_restore(shop, db, directory, tmp_path):
     concord = ["concord", "--dir", directory, "backup"]
     db.put("before", "the worker")

@@ -1,19 +1,39 @@
 """Celery in a store that is full, or would be."""
 
+import collections
+import contextlib
 import os
+import random
 import subprocess
+import time
 
-import celery
 import pytest
-from celery import chord
+from celery import chain, chord, group
 from celery.app.task import Context
-from celery.exceptions import TaskRevokedError
+from celery.exceptions import ChordError, TaskRevokedError
 from celery_workers import fill_store, is_drained, set_limit, store_size
 from kombu.exceptions import OperationalError
 from processes import PATIENCE, outlast, wait_for
 from relay import rejection
 
+import concord_kv
+from concord_kv.celery import ResultLost, StoreFull, _share
+
 LIMIT = 1 << 20
+
+
+@pytest.fixture
+def short_wait(tmp_path):
+    """The name of an application whose writes wait for room for a second."""
+    (tmp_path / "short_wait.py").write_text(
+        "from celery_app import app\nfrom concord_kv.celery import _work\n_work.WAIT_SECONDS = _work.BRIEF_SECONDS = 1"
+    )
+    return "short_wait"
+
+
+@pytest.fixture
+def nothing_is_fresh(monkeypatch):
+    monkeypatch.setattr(_share, "FRESH_SECONDS", 0)
 
 
 def get(result, **options):
@@ -32,54 +52,187 @@ def health(directory):
     return subprocess.run(["concord", "--dir", directory, "health"], capture_output=True, text=True).stdout
 
 
-@pytest.mark.skipif(celery.VERSION < (5, 7), reason="it takes a minute, so only the newest Celery runs it")
-@pytest.mark.timeout(900)
-def test_2000_tasks_end_in_a_store_that_holds_a_tenth_of_their_results(shop, db):
-    set_limit(db, LIMIT)
-    shop = shop(task_acks_late=True, broker_transport_options={"ttl": 30})
+def random_batch(shop, generator, size):
+    """Returns a few signatures whose values grow up to this size."""
+
+    def grow(size, **options):
+        return shop.app.signature("grow", [size], options)
+
+    def one():
+        kind = generator.choice(["chain", "chord", "retry", "fan"])
+        if kind == "chain":
+            links = generator.randint(2, 4)
+            return chain(grow(size >> left, retries=generator.choice([0, 0, 1])) for left in reversed(range(links)))
+        if kind == "chord":
+            return chord([grow(size) for _ in range(generator.choice([2, 5, 20]))], grow(100))
+        if kind == "fan":
+            return grow(size) | group(grow(size) for _ in range(3)) | grow(100)
+        return grow(size, retries=2)
+
+    return [one() for _ in range(generator.randint(4, 8))]
+
+
+@pytest.mark.parametrize(("seed", "pool", "acks_late"), [(1, "prefork", True), (2, "threads", False)])
+def test_each_accepted_task_of_random_batches_ends_and_none_runs_again(
+    shop, db, short_wait, nothing_is_fresh, seed, pool, acks_late
+):
+    seed = int(os.environ.get("CELERY_ROOM_SEED", seed))
+    generator = random.Random(seed)
+    set_limit(db, 8 * LIMIT)
+    shop = shop(task_acks_late=acks_late, broker_transport_options={"ttl": 60})
+    shop.worker("--loglevel", "warning", app=short_wait, pool=pool)
+    outcomes, ballast = [], 0
+    for size in (2000, 20_000, 60_000, 150_000, 400_000):
+        for number in range(ballast):
+            db.delete(f"ballast{number}")
+        results = [result for it in random_batch(shop, generator, size) if (result := is_accepted(it))]
+        # Other data can take the room of tasks that were accepted.
+        ballast = generator.choice([0, 16, 22, 32])
+        with contextlib.suppress(concord_kv.Error):
+            for number in range(ballast):
+                db.put(f"ballast{number}", generator.randbytes(LIMIT // 4))
+        for result in results:
+            try:
+                outcomes.append(type(get(result)))
+            except (StoreFull, ChordError) as error:
+                outcomes.append(type(error))
+        wait_for(lambda: is_drained(db))
+    get(shop.app.GroupResult("all", [shop.app.AsyncResult(id) for id in dict(shop.runs())]), propagate=False)
+    print(collections.Counter(outcomes))
+    assert str in outcomes and set(outcomes) != {str}
+    assert len(shop.runs()) == len(set(shop.runs())) and db.queue("celery").status().dead == 0
+
+
+@pytest.mark.parametrize("kind", ["chain", "callback", "group", "chord"])
+def test_a_successor_has_the_position_of_its_parent(shop, kind):
+    shop = shop(worker_prefetch_multiplier=1)
+
+    def note(name):
+        return shop.s("grow", 4).set(task_id=name)
+
+    first = {
+        "chain": lambda: note("parent") | note("between") | note("successor"),
+        "callback": lambda: note("parent").set(link=note("successor")),
+        "group": lambda: note("parent") | group(note("between"), note("successor")),
+        "chord": lambda: chord([note("parent")], note("successor")),
+    }
+    first[kind]().delay()
+    others = [note(f"other{number}").delay() for number in range(20)]
+    shop.worker(pool="prefork", concurrency=1)
+    get(others[-1])
+    order = [id for id, _ in shop.runs()]
+    assert order.index("successor") < order.index("other10")
+
+
+def test_a_task_that_keeps_sending_itself_starves_no_other(shop):
+    shop, ways = shop(), ["delay", "retry", "replace", "chain", "link"]
+    for way in ways:
+        shop.s("loop", way).delay()
+    shop.worker(pool="solo")
+    wait_for(lambda: all(len(shop.starts(way)) > 2 for way in ways))
+    assert get(shop.s("echo", 1).delay()) == 1
+
+
+def test_chains_whose_values_exceed_the_store_together_all_succeed(shop, db):
+    set_limit(db, 2 * LIMIT)
+    shop = shop()
+    results = [(shop.s("grow", 50_000) | shop.s("grow", 4)).delay() for _ in range(80)]
+    shop.worker("--loglevel", "warning", pool="prefork", concurrency=2)
+    wait_for(lambda: len(shop.runs()) == 160 and is_drained(db))
+    assert [len(get(result)) for result in results] == [4] * 80 and len(set(shop.runs())) == 160
+    assert get(shop.s("echo", 1).delay()) == 1
+    assert results[0].parent.state == "PENDING"
+    with pytest.raises(ResultLost, match="has ended with SUCCESS, but its result has expired early"):
+        get(results[0].parent)
+
+
+def test_a_chord_whose_parts_cannot_fit_fails_and_stops_no_other_task(shop, db):
+    set_limit(db, 2 * LIMIT)
+    shop = shop()
+    early = shop.s("echo", "early").delay()
+    large = chord([shop.s("grow", 50_000) for _ in range(60)], shop.s("note", "body")).delay()
+    others = [(shop.s("echo", number) | shop.s("echo")).delay() for number in range(5)]
     shop.worker("--loglevel", "warning")
-
-    def noise(name, **options):
-        return shop.app.signature("noise", [name, LIMIT * 10 // 2000], options, immutable=True)
-
-    def send(make):
-        while not is_accepted(make()):
-            outlast(db, 1)
-
-    for number in range(200):
-        send(lambda: noise("retried", retries=1))
-        send(lambda: noise("link") | noise("link") | noise("chain"))
-        send(lambda n=number: chord([noise("member") for _ in range(5)], noise(f"body{n}")))
-    wait_for(lambda: len(shop.starts("chain")) == 200)
-    wait_for(lambda: is_drained(db))
-    assert len(shop.starts("retried")) == len(shop.starts("chain")) == 200 and len(shop.starts("member")) >= 1000
-    assert [len(shop.starts(f"body{number}")) for number in range(200)] == [1] * 200
-    assert db.queue("celery").status().dead == 0 and "is dropped" not in shop.log()
-    assert "have expired early" in shop.log() and store_size(db) < LIMIT * 3 / 4
+    with pytest.raises(ChordError, match="StoreFull"):
+        get(large)
+    assert [get(result) for result in [early, *others]] == ["early", *range(5)]
+    wait_for(lambda: len(shop.runs()) == 60 and is_drained(db))
+    assert get(shop.s("echo", 1).delay()) == 1 and shop.starts("body") == []
+    assert [record.key.endswith(":ended") for record in db.scan("@celery:chord:")] == [True]
 
 
 @pytest.mark.parametrize(("pool", "acks_late"), [("prefork", True), ("threads", False)])
-def test_a_retry_a_next_link_and_a_chord_outlast_a_full_store(shop, db, pool, acks_late):
+def test_a_write_that_finds_room_within_its_wait_succeeds(shop, db, pool, acks_late):
     shop = shop(task_acks_late=acks_late)
     s = shop.s
     results = [
-        shop.app.signature("noise", ["retried", 4], {"retries": 1}).delay(),
-        (s("noise", "link", 3000) | s("noise", "chain", 4)).delay(),
-        chord([s("noise", "member", 3000), s("noise", "member", 3000)], s("noise", "body", 4)).delay(),
+        shop.app.signature("grow", [4], {"retries": 1}).delay(),
+        (s("grow", 3000) | s("grow", 4)).delay(),
+        chord([s("grow", 3000), s("grow", 3000)], s("grow", 4)).delay(),
     ]
     fill_store(db)
     shop.worker(pool=pool)
-    wait_for(lambda: shop.log().count("returns to its queue" if acks_late else "waits for room") >= 4)
-    status = db.queue("celery").status()
-    assert status.waiting + status.running == (4 if acks_late else 0)
+    wait_for(lambda: len(shop.runs()) == 4)
+    started = time.monotonic()
+    wait_for(lambda: time.monotonic() > started + 1)
     db.delete("ballast")
     assert [len(get(result)) for result in results] == [4] * 3
+    assert len(shop.runs()) == len(set(shop.runs())) == 7
+
+
+@pytest.mark.parametrize(("pool", "acks_late"), [("prefork", True), ("threads", True), ("prefork", False)])
+def test_in_a_full_store_each_write_ends_visibly_and_no_task_runs_again(
+    shop, db, directory, short_wait, pool, acks_late
+):
+    shop = shop(task_acks_late=acks_late)
+    s = shop.s
+    large = s("grow", 5000).delay()
+    linked = (s("grow", 4) | s("grow", 4)).delay()
+    retried = shop.app.signature("grow", [4], {"retries": 2, "countdown": 600}).delay()
+    senders = [s(name, name).delay() for name in ("decorated", "undecorated")]
+    joined = chord([s("grow", 4) | s("grow", 4), s("grow", 3000)], s("grow", 4)).delay()
+    fill_store(db)
+    worker = shop.worker(app=short_wait, pool=pool)
+    errors = [get(result, propagate=False) for result in (large, linked.parent, retried, *senders)]
+    if acks_late:
+        assert [type(error) for error in errors] == [ResultLost] * 2 + [StoreFull] * 3
+        assert "has ended with SUCCESS, but the store was full" in str(errors[0])
+    else:
+        # Not even a failure fits, so the reserve has only their ids.
+        assert [type(error) for error in errors] == [ResultLost] * 5
+    for result in (linked, joined):
+        assert isinstance(get(result, propagate=False), StoreFull | ChordError)
     wait_for(lambda: is_drained(db))
-    assert [len(shop.starts(name)) for name in ("retried", "chain", "body")] == [1] * 3
-    assert acks_late or [len(shop.starts(name)) for name in ("link", "member")] == [1, 2]
+    worker.terminate()
+    assert worker.wait(PATIENCE) == 0
+    assert len(shop.runs()) == len(set(shop.runs())) == 5
+    assert shop.starts("decorated") == shop.starts("undecorated") == [False]
+    assert f"[{large.id}] succeeded" not in shop.log() and "have expired early or were lost" in health(directory)
 
 
-def test_new_tasks_are_refused_before_the_store_is_full(shop, db):
+def test_callers_learn_the_end_of_many_tasks_although_no_state_fits(shop, db, short_wait):
+    shop = shop()
+    results = group(shop.s("echo", number) for number in range(70)).delay()
+    fill_store(db)
+    shop.worker("--loglevel", "critical", app=short_wait)
+    assert [type(error) for error in get(results, propagate=False)] == [ResultLost] * 70
+    assert len(db.scan("@celery:evicted#")) < 16
+
+
+def test_no_fresh_result_expires_while_producers_are_admitted(shop, db):
+    set_limit(db, 2 * LIMIT)
+    db.put("other", os.urandom(LIMIT * 6 // 5))
+    shop = shop()
+    shop.worker("--loglevel", "warning")
+    results = []
+    while result := is_accepted(shop.s("grow", 20_000)):
+        results.append(result.id)
+        wait_for(result.ready)
+    assert store_size(db) > 2 * LIMIT * 7 / 8
+    assert {len(get(shop.app.AsyncResult(id))) for id in results} == {20_000} and not db.get("@celery:evicted")
+
+
+def test_new_tasks_are_refused_before_the_store_is_full(shop, db, short_wait):
     set_limit(db, LIMIT)
     shop = shop()
     while is_accepted(shop.s("echo", os.urandom(5000).hex(), queue="unread")):
@@ -91,13 +244,13 @@ def test_new_tasks_are_refused_before_the_store_is_full(shop, db):
     db.queue("unread").cancel(db.queue("unread").jobs("waiting", limit=1)[0].id)
     db.queue("unread").cancel(db.queue("unread").jobs("waiting", limit=1)[0].id)
     flood = shop.s("flood").delay()
-    shop.worker()
-    with pytest.raises(OperationalError, match="keeps the rest"):
+    shop.worker(app=short_wait)
+    with pytest.raises(StoreFull, match="keeps the rest"):
         get(flood)
     assert LIMIT * 0.92 < store_size(db) < LIMIT * 0.98
 
 
-def test_the_oldest_results_expire_early_but_no_part_of_an_open_chord(shop, db, directory, caplog):
+def test_the_oldest_results_expire_early_but_no_part_of_an_open_chord(shop, db, directory, caplog, nothing_is_fresh):
     set_limit(db, LIMIT)
     shop(result_expires=None).app.backend.mark_as_done("lasting", 1)
     shop = shop()
@@ -110,6 +263,7 @@ def test_the_oldest_results_expire_early_but_no_part_of_an_open_chord(shop, db, 
     app.backend.apply_chord(("g", [app.AsyncResult("m0"), app.GroupResult("inner", [app.AsyncResult("m1")])]), body)
     app.backend.set_chord_size("g", 2)
     finish_member(1)
+    app.backend.mark_as_started("running")
     assert "expired early" not in health(directory)
     for number in range(150):
         app.backend.mark_as_done(f"t{number}", os.urandom(5000).hex())
@@ -117,6 +271,12 @@ def test_the_oldest_results_expire_early_but_no_part_of_an_open_chord(shop, db, 
     assert left == {"lasting", *(f"t{number}" for number in range(151 - len(left), 150))}
     assert LIMIT * 0.4 < store_size(db) < LIMIT * 0.6
     assert "have expired early" in caplog.text and "have expired early" in health(directory)
+    for wait in (app.AsyncResult("t0").get, app.GroupResult("all", [app.AsyncResult("t0")]).get):
+        with pytest.raises(ResultLost, match="has ended with SUCCESS, but its result has expired early"):
+            wait(timeout=PATIENCE)
+    assert [app.AsyncResult(id).state for id in ("t1", "m1", "running")] == ["FAILURE", "PENDING", "PENDING"]
+    app.AsyncResult("t1").forget()
+    assert app.AsyncResult("t1").state == "PENDING"
     finish_member(0)
     assert "['part 0', ['part 1']]" in db.queue("celery").jobs("waiting")[0].value["message"]
 
@@ -158,37 +318,16 @@ def test_in_a_full_store_workers_start_store_results_and_obey_commands(shop, db)
     assert worker.wait(PATIENCE) == 0
 
 
-@pytest.fixture
-def short_wait(tmp_path):
-    """The name of an application whose results wait for room for a second."""
-    (tmp_path / "short_wait.py").write_text(
-        "from celery_app import app\nfrom concord_kv.celery import _backend\n_backend._RESULT_WAIT_SECONDS = 1"
-    )
-    return "short_wait"
-
-
-def test_a_result_without_room_becomes_a_failure_and_stops_no_worker(shop, db, directory, short_wait):
-    shop = shop(task_acks_late=True)
-    results = [shop.s("noise", "task", 5000).delay() for _ in range(5)]
+def test_marks_keep_to_their_part_and_no_result_expires_in_vain(shop, db, nothing_is_fresh):
+    set_limit(db, LIMIT)
+    db.put("other", os.urandom(LIMIT // 2))
+    backend = shop().app.backend
+    for number in range(400):
+        backend.mark_as_done(f"{number:036}", os.urandom(100).hex())
+    results = len(db.scan("@celery:result:"))
+    assert store_size(db) < LIMIT * 0.8 and 100 < len(db.scan("@celery:expired:")) < 300 and results > 40
     fill_store(db)
-    shop.worker(app=short_wait, pool="solo")
-    wait_for(lambda: shop.log().count("is dropped") == len(results) and is_drained(db))
-    assert len(shop.starts("task")) == len(results)
-    wait_for(lambda: "have expired early" in health(directory))
-    for result in results:
-        with pytest.raises(OperationalError, match="has ended with SUCCESS, but the store was full"):
-            get(result)
-
-
-def test_a_task_waits_if_not_even_a_failure_fits(shop, db, short_wait):
-    shop = shop(task_acks_late=False)
-    results = [shop.s("noise", "task", 5000).delay() for _ in range(3)]
-    fill_store(db)
-    shop.worker(app=short_wait, pool="solo")
-    wait_for(lambda: "waits for room" in shop.log())
-    db.delete("ballast")
-    assert [len(get(result)) for result in results] == [5000] * 3
-    assert len(shop.starts("task")) == len(results) and "is dropped" not in shop.log()
+    assert not backend._share.trim() and len(db.scan("@celery:result:")) == results
 
 
 def test_a_token_that_may_not_read_the_size_evicts_results_when_the_store_is_full(shop, relay, remote, caplog):
@@ -197,5 +336,5 @@ def test_a_token_that_may_not_read_the_size_evicts_results_when_the_store_is_ful
     app = shop(relay.url.replace("http", "concord")).app
     for number in range(30):
         app.backend.mark_as_done(f"t{number}", os.urandom(50_000).hex(), Context(id=f"t{number}"))
-    assert [app.AsyncResult(id).state for id in ("t0", "t29")] == ["PENDING", "SUCCESS"]
+    assert [app.AsyncResult(id).state for id in ("t0", "t29")] == ["FAILURE", "SUCCESS"]
     assert caplog.text.count("may not read the size") == 1 and "is dropped" not in caplog.text

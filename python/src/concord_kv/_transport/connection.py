@@ -85,7 +85,15 @@ class Connection:
         sock.setblocking(False)
 
     def __del__(self) -> None:
-        self._socket.close()
+        self._close_socket()
+
+    def _close_socket(self) -> None:
+        try:
+            self._socket.close()
+        except AttributeError:
+            # A socket of gevent needs the loop of the thread that has made it. That thread has ended.
+            with contextlib.suppress(OSError):
+                os.close(self._socket.detach())
 
     def use_driver(self, driver: Driver) -> None:
         """An idle connection can go from a task to a thread, and back."""
@@ -179,4 +187,4 @@ class Connection:
 
     def close(self) -> None:
         self.interrupt()
-        self._socket.close()
+        self._close_socket()

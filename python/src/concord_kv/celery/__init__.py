@@ -8,12 +8,13 @@ A program that uses kombu alone imports this module before it connects.
 from typing import TYPE_CHECKING
 
 from .. import _kombu  # noqa: F401
+from ._losses import ResultLost, StoreFull
 from ._transport import Transport
 
 if TYPE_CHECKING:
     from ._backend import Backend
 
-__all__ = ["Backend", "Transport"]
+__all__ = ["Backend", "ResultLost", "StoreFull", "Transport"]
 
 
 def __getattr__(name: str) -> type:

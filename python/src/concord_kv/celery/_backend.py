@@ -10,19 +10,21 @@ from typing import Any
 from celery import signals, states
 from celery.backends.base import KeyValueStoreBackend
 from celery.canvas import maybe_signature
-from celery.exceptions import ChordError, ImproperlyConfigured, WorkerShutdown
+from celery.exceptions import ChordError, ImproperlyConfigured, Reject, WorkerShutdown
 from celery.exceptions import TimeoutError as ResultTimeout
 from celery.result import GroupResult, allow_join_result, result_from_tuple
-from kombu.exceptions import EncodeError, OperationalError
+from kombu.exceptions import EncodeError
 
 from .._client import Client
 from .._errors import Error
 from .._log import log
 from .._names import escape_name
 from .._values import Fields, decode_value, encode_value
-from . import _options, _results, _uris, _work
+from . import _losses, _options, _results, _uris, _work
 from ._chords import Chord, Members
-from ._share import share_of
+from ._losses import ResultLost, StoreFull
+from ._room import BEGUN_WORK, Need, room_of
+from ._share import Share, shares
 from ._store import (
     PREFIX,
     Unreachable,
@@ -35,13 +37,12 @@ from ._store import (
     translate,
 )
 
-# How long the last state of a task waits for room. Then a small failure replaces it, so that the queues can drain.
-_RESULT_WAIT_SECONDS = 20
 # How often a worker looks whether other data needs the room of results.
 _TRIM_SECONDS = 5
-_NO_ROOM = "the task has ended with {}, but the store was full, so its result is lost"
-
-Write = Callable[[Fields], Fields]
+# A chord with more than this part of the limit must leave room for other tasks.
+_LARGE_CHORD = 1 / 32
+# The field of a result that a next link or a chord has received.
+_IS_PASSED_ON = "concord_is_passed_on"
 
 
 class Backend(KeyValueStoreBackend):
@@ -64,10 +65,11 @@ class Backend(KeyValueStoreBackend):
             self._client: Client = _options.open_store(self.url, "redis_backend_use_ssl", tls)
         except (ValueError, Error) as error:
             raise ImproperlyConfigured(f"result_backend: {error}") from None
-        # A wrong value must fail now, and not with the first failure of a task.
-        self._expires_of(states.FAILURE)
-        kinds = (self.task_keyprefix, self.group_keyprefix, self.chord_keyprefix)
-        self._share = share_of(self._client, *(PREFIX + kind for kind in kinds))
+        starts = [PREFIX + kind for kind in (self.task_keyprefix, self.group_keyprefix, self.chord_keyprefix)]
+        self._share = shares.get((self._client, starts[0])) or Share(self._client, *starts)
+        self._share.lifetimes = [it for it in (self.expires, self._expires_of(states.FAILURE)) if it]
+        self._share.mark_of = self._mark_of
+        shares[self._client, starts[0]] = self._share
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: Fields | None = None) -> Any:
         return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
@@ -102,25 +104,32 @@ class Backend(KeyValueStoreBackend):
         return [decode_value(found[key]) if key in found else None for key in wanted]
 
     def set(self, key: str, value: str | bytes) -> None:
-        with self._writing():
+        with kombu_errors(self._client):
             self._proceed({"success": [_put(key, value, self.expires)]})
-        self._share.note_write(key, len(value))
 
     def delete(self, key: str) -> None:
-        with self._writing():
-            self._commit({"success": [{"delete": {"key": key}}]})
+        with kombu_errors(self._client):
+            self._commit({"success": [{"delete": {"key": it}} for it in (key, _losses.mark_key(key))]})
 
     def expire(self, key: str, value: float | str) -> None:
         if (seconds := self.prepare_expires(value)) <= 0:
             return self.delete(key)
-        with self._writing():
+        with kombu_errors(self._client):
             self._commit({"success": [{"touch": {"key": key, "ttl": encode_ttl(seconds)}}]})
 
     def mark_as_failure(
         self, task_id: str, exc: object, traceback: object = None, request: Any = None, *others: Any, **options: Any
     ) -> None:
-        with _work.reporting(self.app, request, task_id):
-            super().mark_as_failure(task_id, exc, traceback, request, *others, **options)
+        # Celery rejects a task whose retry cannot be sent.
+        if isinstance(exc, Reject) and isinstance(exc.reason, StoreFull):
+            exc = exc.reason
+        if isinstance(exc, StoreFull) and hasattr(request, "concord_chain"):
+            request.chain = request.concord_chain
+        try:
+            with _work.reporting(self.app, request, task_id):
+                super().mark_as_failure(task_id, exc, traceback, request, *others, **options)
+        except StoreFull as error:
+            log.error("the errbacks of the task %r are dropped: %s", task_id, error.__cause__ or error)
 
     def wait_for_pending(
         self, result: Any, callback: object = None, propagate: bool = True, on_interval: Any = None, **options: Any
@@ -146,38 +155,40 @@ class Backend(KeyValueStoreBackend):
         # The results of a generator must stay lazy.
         is_nested = type(results) in (list, tuple) and any(isinstance(result, GroupResult) for result in results)
         shape = self.encode(self.app.GroupResult(group_id, results).as_tuple()) if is_nested else None
-        with self._writing():
-            chord = self._chord(group_id, self._commit)
-            _work.begin(self._client, lambda: chord.begin(shape), len(shape or ""), group_id)
+        with kombu_errors(self._client):
+            if _work.current() is None:
+                _work.admit(self._client, len(shape or ""), group_id)
+            self._chord(group_id).begin(shape)
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
-        with self._writing():
-            self._chord(group_id, self._proceed).set_size(chord_size)
+        with kombu_errors(self._client):
+            self._chord(group_id).set_size(chord_size)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
-        with self._writing():
-            self._chord(chord_id, self._proceed).add_member(result.id)
+        with kombu_errors(self._client):
+            self._chord(chord_id).add_member(result.id)
 
     def on_chord_part_return(self, request: Any, state: str, result: object, **_: Any) -> None:
         if not request.group or not request.id:
             return
-        chord = self._chord(request.group, self._proceed)
-        with _work.reporting(self.app, request, request.id), self._writing():
-            if self._record(chord, request, state, result) and (members := chord.members()):
-                with chord.sending():
-                    self._send_body(request, members)
-                chord.end()
-                self._share.note_write(self.get_key_for_chord(request.group), 0)
+        chord = self._chord(request.group)
+        with _work.reporting(self.app, request, request.id), kombu_errors(self._client):
+            try:
+                if self._record(chord, request, state, result) and (members := chord.members()):
+                    with chord.sending():
+                        self._send_body(request, members)
+                    chord.end()
+                    self._share.note_write(0)
+            except StoreFull as error:
+                # Its parts go first, which makes room for the failure.
+                with contextlib.suppress(StoreFull):
+                    if chord.end():
+                        self._fail_chord(request, error)
 
     def _key(self, kind: str, id: object) -> str:
         if not id:
             raise ValueError("the id of a task or a group must not be empty")
         return f"{PREFIX}{kind}{escape_name(id.decode() if isinstance(id, bytes) else str(id))}"
-
-    @contextlib.contextmanager
-    def _writing(self) -> Iterator[None]:
-        with kombu_errors(self._client), contextlib.suppress(_work.Returned):
-            yield
 
     def _commit(self, body: Fields) -> Fields:
         """A worker waits through an outage."""
@@ -189,87 +200,101 @@ class Backend(KeyValueStoreBackend):
             raise
 
     def _proceed(self, body: Fields) -> Fields:
-        return _work.proceed(self._client, lambda: self._commit(body))
+        return _work.proceed(self._client, lambda: self._commit(body), Need(1, len(repr(body))))
 
     def _store_result(
         self, task_id: str, result: object, state: str, traceback: str | None = None, request: Any = None, **_: Any
     ) -> object:
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         meta["task_id"] = task_id
-        with _work.reporting(self.app, request, task_id), self._writing():
+        if state == states.SUCCESS and (getattr(request, "chord", None) or getattr(request, "concord_chain", None)):
+            meta[_IS_PASSED_ON] = True
+        with _work.reporting(self.app, request, task_id), kombu_errors(self._client):
             try:
-                self._store_state(meta)
+                self._store_meta(meta)
             except EncodeError as error:
                 # Celery turns a result that it cannot store into a failure. That failure must fit.
                 if state not in states.EXCEPTION_STATES:
                     raise
-                self._store_state(self._small_meta(task_id, state, error))
+                self._store_small(meta, self.prepare_exception(error))
+            except StoreFull as error:
+                loss = ResultLost(f"the task has ended with {state}, but the store was full, so its result is lost")
+                if state == states.SUCCESS and _IS_PASSED_ON not in meta:
+                    # Celery then logs and stores a failure.
+                    raise loss from error
+                if state not in states.PROPAGATE_STATES:
+                    self._drop(meta, error)
+                else:
+                    is_own = isinstance(self.exception_to_python(result), StoreFull)
+                    self._store_small(meta, result if is_own else self.prepare_exception(loss))
         return result
 
-    def _small_meta(self, task_id: str, state: str, error: Exception) -> Fields:
-        small = {"task_id": task_id, "result": self.prepare_exception(error), "children": []}
-        meta: Fields = self._get_result_meta(None, state, None, None) | small
+    def _small_meta(self, task_id: str, state: str, exception: object) -> Fields:
+        meta: Fields = self._get_result_meta(exception, state, None, None) | {"task_id": task_id, "children": []}
         return meta
 
-    def _store_state(self, meta: Fields) -> None:
-        work, state = _work.current(), meta["status"]
-        if work is None:
-            return self._store_meta(meta, self._commit)
-        if state in states.READY_STATES and _leads_to_more(work.request, meta):
-            return self._store_meta(meta, self._proceed)
-        is_last = state in states.READY_STATES
-        # The main process of a worker must not wait for long.
-        seconds = _RESULT_WAIT_SECONDS if is_last and work.task else _work.BRIEF_SECONDS
-        write = functools.partial(self._commit_last, work) if is_last else self._commit
+    def _store_small(self, meta: Fields, exception: object) -> None:
+        """Stores a failure without its traceback."""
         try:
-            self._store_meta(meta, lambda body: _work.repeat_while_full(self._client, lambda: write(body), seconds))
-        except Error as error:
-            if not is_full(error):
-                raise
-            ends_task = is_last and not work.is_in_own_code()
-            is_reported = ends_task and self._store_loss(work, meta)
-            if ends_task and work.task and not is_reported:
-                # Without any state, the sender would never learn that its task has ended.
-                return self._store_meta(meta, self._proceed)
-            log.error("the state %s of the task %r is dropped: %s", state, meta["task_id"], error)
-            if is_last:
-                self._share.note_dropped()
+            self._store_meta(self._small_meta(meta["task_id"], meta["status"], exception))
+        except StoreFull as error:
+            self._drop(meta, error)
 
-    def _commit_last(self, work: _work.Run, body: Fields) -> Fields:
-        """A full store takes a result in exchange for the job of its task, unless that is smaller."""
+    def _drop(self, meta: Fields, error: StoreFull) -> None:
+        log.error("the state %s of the task %r is dropped: %s", meta["status"], meta["task_id"], error)
+        if meta["status"] in states.READY_STATES:
+            _losses.note_dropped(self._client, self.get_key_for_task(meta["task_id"]))
+
+    def _commit_state(self, meta: Fields, body: Fields) -> Fields:
+        """A full store takes the last state of a task in exchange for its job, unless a chord still needs that."""
         try:
             return self._commit(body)
         except Error as error:
-            may_exchange = is_full(error) and not work.is_in_own_code()
-            if may_exchange and (answer := work.end_claim("complete", body, self._client)):
+            work = _work.current()
+            if not (work and is_full(error) and meta["status"] in states.READY_STATES):
+                raise
+            is_last = meta["task_id"] == work.request.id and not work.request.chord
+            if is_last and (answer := work.complete(self._client, body)):
                 return answer
             raise
 
-    def _store_loss(self, work: _work.Run, meta: Fields) -> bool:
-        """Tells those who wait for a result that it is lost. Returns false if not even that fits."""
-        loss = self._small_meta(meta["task_id"], states.FAILURE, OperationalError(_NO_ROOM.format(meta["status"])))
-        try:
-            self._store_meta(loss, functools.partial(self._commit_last, work))
-        except Error as error:
-            if not is_full(error):
-                raise
-            return False
-        return True
-
-    def _store_meta(self, meta: Fields, write: Write) -> None:
+    def _store_meta(self, meta: Fields) -> None:
         """As on other backends, a repeated task does not replace a success."""
         key, value = self.get_key_for_task(meta["task_id"]), self.encode(meta)
         put = _put(key, value, self._expires_of(meta["status"]))
         revision = 0
         while True:
             compare = {"key": key, "mod_revision": revision}
-            answer = write({"compare": [compare], "success": [put], "failure": [{"get": {"key": key}}]})
+            body = {"compare": [compare], "success": [put], "failure": [{"get": {"key": key}}]}
+            answer = _work.proceed(self._client, functools.partial(self._commit_state, meta, body), Need(1, len(value)))
             if answer["succeeded"]:
-                return self._share.note_write(key, len(value))
+                return self._share.note_write(len(value))
             found = answer["results"][0]["get"]["records"]
             if found and self.decode(decode_value(found[0]))["status"] == states.SUCCESS:
                 return
             revision = found[0]["mod_revision"] if found else 0
+
+    def _get_task_meta_for(self, task_id: str) -> Any:
+        key = self.get_key_for_task(task_id)
+        value, mark = self.mget([key, _losses.mark_key(key)])
+        if value:
+            return self.decode_result(value)
+        # `get` raises the failure of a parent, although the chain or the chord goes on.
+        if mark in (None, _losses.PASSED_ON):
+            return {"status": states.PENDING, "result": None}
+        return self._small_meta(task_id, states.FAILURE, _losses.expired(mark))
+
+    def _mark_of(self, record: Fields) -> str | None:
+        """Only the last state of a task leaves a mark when it expires early."""
+        if not record["key"].startswith(PREFIX + self.task_keyprefix):
+            return None
+        try:
+            meta = self.decode(decode_value(record))
+            state = meta["status"] if meta["status"] in states.READY_STATES else None
+        # Another application may use another serializer, or have classes that pickle cannot import here.
+        except Exception:
+            return "an unknown state"
+        return _losses.PASSED_ON if _IS_PASSED_ON in meta else state
 
     def _expires_of(self, state: str) -> float | None:
         special = self.app.conf.get("result_failure_expires") if state == states.FAILURE else None
@@ -296,12 +321,14 @@ class Backend(KeyValueStoreBackend):
             for key, value, is_current in changes:
                 if key not in waiter.pending:
                     continue
-                meta = self.decode_result(value)
+                is_lost = isinstance(value, ResultLost)
+                meta = self._small_meta(ids[key], states.FAILURE, value) if is_lost else self.decode_result(value)
                 if on_message:
                     on_message(meta)
                 if is_current and meta["status"] in states.READY_STATES:
                     waiter.pending.discard(key)
-                    self._cache[ids[key]] = meta
+                    if not is_lost:
+                        self._cache[ids[key]] = meta
                     yield ids[key], meta
             iterations += 1
             if not waiter.pending or iterations == max_iterations:
@@ -312,17 +339,24 @@ class Backend(KeyValueStoreBackend):
                 cause = f" The store did not answer: {waiter.last_error}" if waiter.last_error else ""
                 raise ResultTimeout(f"The operation timed out.{cause}") from waiter.last_error
 
-    def _chord(self, group_id: str, write: Write) -> Chord:
+    def _chord(self, group_id: str) -> Chord:
         expires = getattr(self, "chord_expires", self.expires)
         prefix = self.get_key_for_chord(group_id, ":")
-        return Chord(self._client, prefix, expires, write)
+        return Chord(self._client, prefix, expires, self._proceed)
 
     def _record(self, chord: Chord, request: Any, state: str, result: object) -> bool:
         index = getattr(request, "group_index", None)
 
         def record(state: str, result: object) -> bool:
             member = [index, request.id, state, self.encode_result(result, state)]
-            return chord.record(f"{request.id}:{index}", self.encode(member))
+            part = self.encode(member)
+            if chord.record(f"{request.id}:{index}", part):
+                return True
+            # Without room for its parts, the chord fails while other tasks still have some.
+            size = room_of(self._client).size
+            if size and chord.returned * len(part) > size.limit * _LARGE_CHORD:
+                _work.proceed(self._client, lambda: None, Need(BEGUN_WORK, len(part)), is_brief=True)
+            return False
 
         try:
             return record(state, result)
@@ -337,9 +371,12 @@ class Backend(KeyValueStoreBackend):
             stage = "Callback"
             body.delay(results)
         except Exception as error:
-            log.exception("the chord %r has failed", request.group)
-            failure = error if isinstance(error, ChordError) else ChordError(f"{stage} error: {error!r}")
-            self.chord_error_from_stack(body, failure)
+            self._fail_chord(request, error, stage)
+
+    def _fail_chord(self, request: Any, error: Exception, stage: str = "Join") -> None:
+        log.exception("the chord %r has failed", request.group)
+        failure = error if isinstance(error, ChordError) else ChordError(f"{stage} error: {error!r}")
+        self.chord_error_from_stack(maybe_signature(request.chord, app=self.app), failure)
 
     def _join(self, members: Members) -> list[Any]:
         if len(members.results) < members.expected:
@@ -371,12 +408,6 @@ def _put(key: str, value: str | bytes, expires: float | None) -> Fields:
     return {"put": {"key": key, **encode_value(value), **({"ttl": encode_ttl(expires)} if expires else {})}}
 
 
-def _leads_to_more(request: Any, meta: Fields) -> bool:
-    """Whether a last state is not the last write of its task: a chord or errbacks follow, or it is that of another."""
-    has_failure_work = meta["status"] != states.SUCCESS and (request.errbacks or request.chain)
-    return bool(request.chord or has_failure_work or meta["task_id"] != request.id)
-
-
 def _trim_regularly(backend: Backend, is_stopped: threading.Event) -> None:
     """Other data can need the room of results while no task runs."""
     while not is_stopped.is_set():
@@ -402,3 +433,4 @@ def _check_at_start(sender: Any, **_: Any) -> None:
 
 
 signals.worker_ready.connect(_check_at_start, weak=False)
+signals.task_prerun.connect(_work.pass_on_position, weak=False)

@@ -47,6 +47,8 @@ class Chord:
         # While it exists, all other keys last for at least `expires`.
         self._fresh = f"{prefix}state:fresh"
         self._shape = f"{prefix}shape"
+        # The count as of the last `record`.
+        self.returned = 0
 
     def begin(self, shape: str | bytes | None) -> None:
         """A frozen chord can be applied again, with the same ids."""
@@ -77,7 +79,8 @@ class Chord:
         state = {record["key"]: record for record in answer["results"][-1]["get"]["records"]}
         if self._ended in state or self._count not in state:
             return False
-        if self._size in state and state[self._count]["value"] >= state[self._size]["value"]:
+        self.returned = state[self._count]["value"]
+        if self._size in state and self.returned >= state[self._size]["value"]:
             return True
         if self._expires and self._fresh not in state:
             self._extend()
@@ -94,8 +97,10 @@ class Chord:
     def sending(self) -> contextlib.AbstractContextManager[None]:
         return _once.block(self._client, f"{self._prefix}sent:", self._ended, self._ttl)
 
-    def end(self) -> None:
-        self._write({"success": [self._delete_all(), self._put_mark(self._ended)]})
+    def end(self) -> bool:
+        """Returns false if it had ended already."""
+        steps = [self._delete_all(), self._put_mark(self._ended)]
+        return bool(self._write({"compare": [{"key": self._ended, "exists": False}], "success": steps})["succeeded"])
 
     def _extend(self) -> None:
         touches = [{"touch": {"key": record.key, **self._ttl}} for record in self._scan() if record.key != self._ended]

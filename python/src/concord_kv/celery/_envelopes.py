@@ -15,6 +15,8 @@ FORMAT = 1
 START_PROPERTY = "concord_start"
 # The property by which the process of a task can end the claim of its job.
 CLAIM_PROPERTY = "concord_claim"
+# The due time of a delivered job. A message that is sent with it gets that position in its queue.
+DUE_PROPERTY = "concord_due"
 
 
 def encode(message: Fields, exchange: str, routing_key: str) -> Fields:
@@ -57,8 +59,8 @@ def _decode(value: Any, channel: object, tag: int) -> Message:
     content = json.loads(value["message"])
     properties = dict(content["properties"])
     # They belong to one delivery, but `celery migrate` copies all properties.
-    properties.pop(START_PROPERTY, None)
-    properties.pop(CLAIM_PROPERTY, None)
+    for name in (START_PROPERTY, CLAIM_PROPERTY, DUE_PROPERTY):
+        properties.pop(name, None)
     delivery_info = {
         "exchange": str(content["exchange"]),
         "routing_key": str(content["routing_key"]),

@@ -62,4 +62,5 @@ def message_of(claim: Claim, decode: Callable[[object], Message]) -> Message:
         message.properties[_envelopes.START_PROPERTY] = _redelivery.start_name(claim)
     if has_worker():
         message.properties[_envelopes.CLAIM_PROPERTY] = f"{claim.lease.path} {claim.token}"
+        message.properties[_envelopes.DUE_PROPERTY] = claim.due
     return message

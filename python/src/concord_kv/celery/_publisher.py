@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -15,6 +15,8 @@ from .._transport.call import Call
 from .._values import Fields
 from . import _envelopes, _once, _reserve, _revocations, _work
 from ._bindings import broadcast_key
+from ._losses import ResultLost, StoreFull
+from ._room import BEGUN_WORK, Need
 from ._store import commit, is_full, run, transaction
 from ._topology import Topology
 
@@ -40,8 +42,7 @@ _unanswered: ContextVar[_Unanswered | None] = ContextVar("concord_unanswered", d
 
 def publish(transport: Transport, message: Fields, exchange: str, routing_key: str) -> None:
     try:
-        with contextlib.suppress(_work.Returned):
-            _publish(transport, message, exchange, routing_key)
+        _publish(transport, message, exchange, routing_key)
     except Error as error:
         # Celery would repeat a heartbeat without end, and could not stop meanwhile. The next one replaces it.
         if not (routing_key in _HEARTBEATS and message["headers"].keys() == {"hostname"}):
@@ -57,25 +58,43 @@ def _publish(transport: Transport, message: Fields, exchange: str, routing_key: 
     task_id = _envelopes.task_id(headers)
     queues, has_listeners = _destinations(topology, exchange, routing_key, task_id)
     transport.revocations.store(_revocations.revoked_by(message, exchange))
-    steps = _job_steps(transport, envelope, queues, task_id, _envelopes.due_time(headers))
+    due = _envelopes.due_time(headers)
+    if due is None:
+        due = message["properties"].get(_envelopes.DUE_PROPERTY)
+    steps = _job_steps(transport, envelope, queues, task_id, due)
     key = broadcast_key(topology.root, exchange) if has_listeners else None
     if key:
         steps.append({"put": {"key": key, "value": envelope, "ttl": _BROADCAST_TTL}})
     if not steps:
         return
+    size = len(envelope["message"])
     if task_id is not None:
-        write = functools.partial(_write_task, client, steps, envelope)
-        _work.begin(
-            client, write, len(envelope["message"]), headers.get("group"), is_retry=bool(headers.get("retries"))
-        )
+        _send_if_room(client, lambda: _write_task(client, steps, envelope), message, size)
     elif queues and _is_reply(message):
-        _work.proceed(client, lambda: run(transaction(client, {"success": steps})))
+        _work.proceed(client, lambda: run(transaction(client, {"success": steps})), Need(1, size))
     else:
         try:
             run(transaction(client, {"success": steps}))
         except Error as error:
             if not (is_full(error) and key and not queues and _reserve.broadcast(client, key, envelope)):
                 raise
+
+
+def _send_if_room(client: Client, write: Callable[[], None], message: Fields, size: int) -> None:
+    """A successor, a retry and a replacement continue accepted work, so they may fill the store."""
+    work, headers = _work.current(), message["headers"]
+    if work is None:
+        # The main process of a worker retries the task of a lost child.
+        if not headers.get("retries"):
+            _work.admit(client, size, headers.get("group"))
+        return write()
+    is_successor = _envelopes.DUE_PROPERTY in message["properties"]
+    try:
+        _work.proceed(client, write, Need(1 if is_successor or headers["id"] == work.request.id else BEGUN_WORK, size))
+    except StoreFull as error:
+        if not is_successor:
+            raise
+        raise ResultLost("the task has run, but the store was full, so its next link or callback is lost") from error
 
 
 def _is_reply(message: Fields) -> bool:
@@ -90,8 +109,6 @@ def _write_task(client: Client, steps: list[Fields], envelope: Fields) -> None:
             commit(client, body)
             return
     _send_task(transaction(client, body), envelope)
-    if work := _work.current():
-        work.note_sent()
 
 
 def _destinations(topology: Topology, exchange: str, routing_key: str, task_id: str | None) -> tuple[set[str], bool]:

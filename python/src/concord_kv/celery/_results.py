@@ -1,6 +1,7 @@
 """Reads the keys of results, and waits for them on a watch."""
 
 import math
+import sys
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
@@ -12,14 +13,19 @@ from .._operations.outages import Outage, is_outage
 from .._times import steady_clock
 from .._transport.messages import Request
 from .._values import Fields, decode_value
+from . import _losses
 from ._store import run
 
 # A read gets this long to answer, also if less of the caller's timeout is left.
 _ANSWER_SECONDS_MIN = 2
+# How often it looks for results that a full store has not taken.
+_DROPPED_SECONDS = 2
+_DROPPED = "the task, or a link before it, has ended, but the store was full, so its state is lost"
 
 
 class Change(NamedTuple):
     key: str
+    # Or a `ResultLost`.
     value: Any
     # False for an earlier value, which a later one had replaced when the wait began.
     is_current: bool
@@ -46,6 +52,7 @@ class Waiter:
         self._client = client
         self._deadline = math.inf if timeout is None else steady_clock() + timeout
         self._with_history = with_history
+        self._next_search = steady_clock() + _DROPPED_SECONDS
         # The revision of the last value that was passed on, and that of the value at the last read.
         self._passed: dict[str, int] = {}
         self._stored: dict[str, int] = {}
@@ -64,6 +71,10 @@ class Waiter:
         """Gives the stored values at first, and then waits up to `interval` for changes. It outlasts an outage."""
         try:
             changes = self._read() if self._query is None else self._poll(self._query, interval)
+            if steady_clock() >= min(self._next_search, self._deadline):
+                dropped = _losses.find_dropped(self._client, self._request_timeout())
+                changes += [(key, _losses.ResultLost(_DROPPED), sys.maxsize) for key in dropped]
+                self._next_search = steady_clock() + _DROPPED_SECONDS
         except Error as error:
             if error.code in ("compacted", "future_revision"):
                 self._query, self._with_history = None, False
@@ -81,14 +92,17 @@ class Waiter:
                 yield Change(key, value, revision >= self._stored.get(key, 0))
 
     def _read(self) -> list[tuple[str, Any, int]]:
-        records, revision = read(self._client, list(self.pending), self._request_timeout())
+        marks = {_losses.mark_key(key): key for key in self.pending}
+        records, revision = read(self._client, [*self.pending, *marks], self._request_timeout())
+        expired = {key: records.pop(mark)["value"] for mark, key in marks.items() if mark in records}
+        losses = [(key, _losses.expired(mark), revision) for key, mark in expired.items() if key not in records]
         self._stored = {key: record["mod_revision"] for key, record in records.items()}
         # A task can report its progress before its caller begins to wait.
         replayed = {key for key, record in records.items() if self._with_history and record["version"] > 1}
         after = min([revision, *(records[key]["create_revision"] - 1 for key in replayed)])
         self._query = {"events": "put", "after": after}
         found = sorted((records[key]["mod_revision"], key) for key in records.keys() - replayed)
-        return [(key, decode_value(records[key]), revision) for revision, key in found]
+        return [(key, decode_value(records[key]), revision) for revision, key in found] + losses
 
     def _poll(self, query: Fields, interval: float) -> list[tuple[str, Any, int]]:
         if "start" not in query:

@@ -23,12 +23,26 @@ class Size(NamedTuple):
     limit: int
 
 
+class Need(NamedTuple):
+    """A write of this size, which is accepted below a part of the limit."""
+
+    part: float
+    size: int
+
+    def lacks(self, store: Size) -> float:
+        """Returns the bytes that must go for it. The store lets a write exceed its limit by an eighth."""
+        beyond_part = store.data - store.limit * self.part
+        return beyond_part if beyond_part >= 0 or self.part < 1 else store.data + self.size - store.limit * 9 / 8
+
+
 class Room:
     """Threads share it without a lock. A race only repeats a request, or delays one by a write."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._size: Size | None = None
+        self.size: Size | None = None
+        # When a write of a task was first refused, unless another one has succeeded since.
+        self.full_since: float | None = None
         self._sent = 0
         self._next_read = 0.0
         self._refused_until = 0.0
@@ -44,29 +58,35 @@ class Room:
                 raise
             if not self._refused_until:
                 log.warning(
-                    "the token may not read the size of the store, so tasks and results can fill it, and workers then "
-                    "wait for room: upgrade the server, and allow `read` for `@celery:*`"
+                    "the token may not read the size of the store, so tasks and results can fill it, and tasks then "
+                    "fail: upgrade the server, and allow `read` for `@celery:*`"
                 )
             answer, self._refused_until = {"limit_bytes": None}, steady_clock() + _REFUSED_SECONDS
         size = Size(answer["data_bytes"], answer["limit_bytes"]) if answer["limit_bytes"] else None
-        self._size, self._sent, self._next_read = size, 0, steady_clock() + _READ_SECONDS
+        self.size, self._sent, self._next_read = size, 0, steady_clock() + _READ_SECONDS
         return size
 
-    def is_below(self, part: float, adding: int) -> bool:
-        """Whether the data is below a part of the limit. It counts the bytes of the write that follows."""
-        size = self._size
+    def has(self, need: Need) -> bool:
+        """Whether the data is below its part of the limit. It counts the bytes of the write that follows."""
+        size = self.size
         is_outdated = steady_clock() >= self._next_read
-        if is_outdated or (size and (self._sent > size.limit // _READ_PART or size.data >= size.limit * part)):
+        if is_outdated or (size and (self._sent > size.limit // _READ_PART or size.data >= size.limit * need.part)):
             size = self.read()
-        self._sent += adding
-        return size is None or size.data < size.limit * part
+        self._sent += need.size
+        return size is None or size.data < size.limit * need.part
+
+    def note_full(self, seconds: float) -> float:
+        """Returns since when the store is full. Tasks share that wait, or the queues would hardly drain."""
+        if self.full_since is None or steady_clock() > self.full_since + 2 * seconds:
+            self.full_since = steady_clock()
+        return self.full_since
 
     def refusal(self) -> Error:
-        data, limit = self._size or (0, 0)
+        data, limit = self.size or (0, 0)
         return Error(
             "quota_exceeded",
             f"the store has {data} of {limit} bytes, and keeps the rest for tasks that it has accepted: let workers "
-            "empty the queues, delete other data, or raise the limit with `concord cluster limit`",
+            "empty the queues, store fewer results, delete other data, or raise the limit with `concord cluster limit`",
         )
 
 

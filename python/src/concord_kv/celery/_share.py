@@ -1,12 +1,12 @@
 """Keeps the results that have a deadline within their share of the store. Beyond it, the oldest expire early.
 
+A fresh result expires only for a write that lacks room, when producers are refused.
 The store knows only its whole size. So the size of the results is their number times the average of a sample.
-Processes that evict at the same time choose the same results.
 """
 
 import contextlib
 import math
-from typing import NamedTuple
+from collections.abc import Callable
 from urllib.parse import urlencode
 
 from .._client import Client
@@ -14,10 +14,12 @@ from .._errors import Error
 from .._log import log
 from .._times import steady_clock
 from .._values import Fields
-from . import _reserve
-from ._room import Size, room_of
-from ._store import PREFIX, commit, count_keys, is_full, read
+from . import _results
+from ._losses import EVICTED, PASSED_ON, mark_key
+from ._room import NEW_WORK, Need, Size, room_of
+from ._store import commit, count_keys, encode_ttl, read
 
+FRESH_SECONDS = 60
 # The parts of the limit that results may have: at most, and however full the store is.
 _SHARE_MAX = 1 / 2
 _SHARE_MIN = 1 / 16
@@ -25,129 +27,119 @@ _SHARE_MIN = 1 / 16
 _STORE_MAX = 3 / 4
 # An eviction also makes this much room for the next results.
 _SPARE = 1 / 16
+# The part of the share that the marks of expired results may have.
+_MARKS_MAX = 1 / 4
+# What a key with a deadline adds to the store beside its value, which is about all that a mark adds.
+_KEY_BYTES = 240
 # A process looks again when it has written this part of the limit.
 _CHECK_PART = 64
 _UNLIMITED_CHECK_BYTES = 1 << 20
 _SIZE_SAMPLE_KEYS = 32
-_SIZE_SAMPLE_SECONDS = 1
 # With more results, it takes the oldest quarter of this many.
 _AGE_SAMPLE_KEYS = 20_000
 _PAGE_KEYS = 5000
-_DELETES_PER_WRITE = 1000
-_ROUNDS_MAX = 8
+_DELETES_PER_WRITE = 128
 _FUTILE_SECONDS = 0.5
 _LOG_SECONDS = 60
-# While it exists, `concord health` warns.
-_EVICTED = f"{PREFIX}evicted"
-_EVICTED_TTL = "1h"
-_ENDED = ":state:ended"
-
-
-class _Kind(NamedTuple):
-    prefix: str
-    # Of the keys of chords, only the mark of an ended one may go.
-    suffix: str = ""
-
-    def may_evict(self, record: Fields) -> bool:
-        return bool(record.get("expires_at")) and "key" in record and record["key"].endswith(self.suffix)
-
-
-class _Usage(NamedTuple):
-    keys: int
-    evictable_keys: float
-    evictable_bytes: float
-
-
-class _Sample(NamedTuple):
-    keys: int
-    # Of those that may be evicted.
-    sizes: list[int]
-    taken_at: float
 
 
 class Share:
     """Threads share it without a lock. A race only repeats a check."""
+
+    # The backend sets both: the TTLs of new results, and the mark that a record leaves.
+    lifetimes: list[float]
+    mark_of: Callable[[Fields], str | None]
 
     def __init__(self, client: Client, results: str, groups: str, chords: str) -> None:
         """Takes the starts of the keys."""
         # Until then, a refused write does not look for results to evict again.
         self.futile_until = 0.0
         self._client = client
-        self._kinds = [_Kind(results), _Kind(groups), _Kind(chords, _ENDED)]
+        self._prefixes = [chords, groups, results]
+        self._chords = chords
+        self._marks = mark_key(results)
         self._bytes_until_check = 0
-        # Samples begin at the last id that was written, because that is as random as the ids are.
+        # Where lists begin, after their prefix. Each sample moves it.
         self._start = ""
-        self._samples: dict[_Kind, _Sample] = {}
-        self._unlogged = 0
         self._next_log = 0.0
 
-    def note_write(self, key: str, size: int) -> None:
-        self._bytes_until_check -= _counted(key, size)
+    def note_write(self, size: int) -> None:
+        self._bytes_until_check -= size + _KEY_BYTES
         if self._bytes_until_check < 0:
-            self._start = key.rpartition(":")[2]
             self.trim()
 
-    def trim(self, refusal: Error | None = None) -> bool:
+    def trim(self, need: Need | None = None, refusal: Error | None = None) -> bool:
         """Returns whether it has evicted. After an error of the store, the next call does the rest."""
         evicted = 0
         self._bytes_until_check = _UNLIMITED_CHECK_BYTES
         with contextlib.suppress(Error):
             # A token that may not read the size learns the limit from a refusal.
-            size = room_of(self._client).read() or _size_at(refusal)
-            for _ in range(_ROUNDS_MAX):
-                if size is None:
-                    break
-                self._bytes_until_check = size.limit // _CHECK_PART
-                count = self._evict(size)
-                evicted += count
-                size = room_of(self._client).read() if count else None
-        self.futile_until = 0 if evicted else steady_clock() + _FUTILE_SECONDS
-        self._log(evicted)
+            limit = refusal.details.get("limit") if refusal else None
+            if size := room_of(self._client).read() or (limit and Size(limit, limit)):
+                evicted = self._evict(size, need) if size.data > size.limit * _SHARE_MAX else 0
+                self._bytes_until_check = 0 if evicted else size.limit // _CHECK_PART
+            if evicted:
+                commit(self._client, {"success": [{"put": {"key": EVICTED, "value": None, "ttl": "1h"}}]})
+        if need and not evicted:
+            self.futile_until = steady_clock() + _FUTILE_SECONDS
+        if evicted and steady_clock() >= self._next_log:
+            self._next_log = steady_clock() + _LOG_SECONDS
+            log.warning(
+                "results have expired early, because they exceed their share of the store: shorten result_expires, "
+                "set ignore_result, or raise the limit of the store"
+            )
         return evicted > 0
 
-    def note_dropped(self) -> None:
-        """Makes `health` warn of a result for which a full store had no room."""
-        with contextlib.suppress(Error):
-            _reserve.keep(self._client, _EVICTED, None, count_max=1)
-
-    def _evict(self, size: Size) -> int:
+    def _evict(self, size: Size, need: Need | None) -> int:
         data, limit = size
-        if data <= limit * _SHARE_MAX:
-            return 0
-        usages = [self._usage(kind) for kind in self._kinds]
-        estimate = sum(usage.evictable_bytes for usage in usages)
+        counts = {prefix: count_keys(self._client, prefix) for prefix in self._prefixes}
+        marks = count_keys(self._client, self._marks)
+        sample = [pair for prefix, count in counts.items() for pair in self._sample(prefix, count)]
         # The estimate is too high for values that the store has compressed.
-        results = min(estimate, data)
-        share = min(max(limit * _STORE_MAX - (data - results), limit * _SHARE_MIN), limit * _SHARE_MAX)
-        if results <= share:
+        results = min(sum(total for _, total in sample) + marks * _KEY_BYTES, data)
+        evictable = results - limit * _SHARE_MIN
+        if data - evictable >= limit:
             return 0
-        excess = results - max(share - limit * _SPARE, limit * _SHARE_MIN)
-        count = math.ceil(excess / estimate * sum(usage.evictable_keys for usage in usages))
-        return self._delete(self._oldest(count, usages))
+        share = min(max(limit * _STORE_MAX - (data - results), limit * _SHARE_MIN), limit * _SHARE_MAX)
+        if results > share:
+            if (surplus := marks * _KEY_BYTES - share * _MARKS_MAX) > 0:
+                self._expire(self._oldest({self._marks: marks}), surplus)
+                results -= surplus
+            old = [record for record in self._oldest(counts) if not self._is_fresh(record)]
+            if count := self._expire(old, results - max(share - limit * _SPARE, limit * _SHARE_MIN)):
+                return count
+        if need is None or not 0 <= need.lacks(size) < evictable:
+            return 0
+        excess = min(need.lacks(size) + limit * _SPARE, evictable)
+        if sum(total for record, total in sample if self.mark_of(record) == PASSED_ON) >= excess:
+            return self._expire(self._oldest(counts), excess, lambda record: self.mark_of(record) == PASSED_ON)
+        if need.part == NEW_WORK:
+            return 0
+        # A small result among large ones would go in vain.
+        size_min = sum(total for _, total in sample) / max(sum(counts.values()), 1) / 2
+        return self._expire(self._oldest(counts), excess, lambda record: _size_of(record) >= size_min)
 
-    def _usage(self, kind: _Kind) -> _Usage:
-        keys = count_keys(self._client, kind.prefix)
-        sample = self._samples.get(kind)
-        if not (sample and sample.keys and steady_clock() < sample.taken_at + _SIZE_SAMPLE_SECONDS):
-            records = self._list(kind, min(keys, _SIZE_SAMPLE_KEYS), with_values=not kind.suffix)
-            sizes = [_counted(it["key"], _value_bytes(it)) for it in records if kind.may_evict(it)]
-            sample = self._samples[kind] = _Sample(len(records), sizes, steady_clock())
-        scale = keys / max(sample.keys, 1)
-        return _Usage(keys, len(sample.sizes) * scale, sum(sample.sizes) * scale)
+    def _is_fresh(self, record: Fields) -> bool:
+        return any(0 <= math.ceil(lifetime) - record["ttl"] < FRESH_SECONDS for lifetime in self.lifetimes)
 
-    def _oldest(self, count: int, usages: list[_Usage]) -> list[Fields]:
-        part = min(_AGE_SAMPLE_KEYS / sum(usage.keys for usage in usages), 1)
-        records: list[Fields] = []
-        for kind, usage in zip(self._kinds, usages, strict=True):
-            records += filter(kind.may_evict, self._list(kind, math.ceil(usage.keys * part), with_values=False))
+    def _sample(self, prefix: str, count: int) -> list[tuple[Fields, float]]:
+        """Returns records, each with the bytes of all those that it stands for."""
+        records = self._list(prefix, min(count, _SIZE_SAMPLE_KEYS), with_values=prefix != self._chords)
+        self._start = records[-1]["key"].removeprefix(prefix) if records else self._start
+        return [(record, _size_of(record) * count / min(count, _SIZE_SAMPLE_KEYS)) for record in records]
+
+    def _oldest(self, counts: dict[str, int]) -> list[Fields]:
+        part = min(_AGE_SAMPLE_KEYS / max(sum(counts.values()), 1), 1)
+        records = [it for prefix, count in counts.items() for it in self._list(prefix, math.ceil(count * part))]
         records.sort(key=lambda record: record["mod_revision"])
-        return records[: count if part == 1 else min(count, len(records) // 4)]
+        return records if part == 1 else records[: len(records) // 4]
 
-    def _list(self, kind: _Kind, count: int, with_values: bool) -> list[Fields]:
+    def _list(self, prefix: str, count: int, with_values: bool = False) -> list[Fields]:
+        """Returns those of `count` records that may be evicted. Of a chord, that is only the key of its end."""
         records: list[Fields] = []
-        middle = kind.prefix + self._start
+        middle = prefix + self._start
         # A prefix ends with a colon, and this character follows it.
-        for start, end in ((middle, f"{kind.prefix[:-1]};"), (kind.prefix, middle)):
+        for start, end in ((middle, f"{prefix[:-1]};"), (prefix, middle)):
             while len(records) < count and start < end:
                 query = urlencode({"start": start, "end": end, "limit": min(count - len(records), _PAGE_KEYS)})
                 page = read(self._client, f"/kv?with_ttl&{'' if with_values else 'keys_only&'}{query}")
@@ -155,65 +147,43 @@ class Share:
                 if page["next_cursor"] is None or not page["items"] or "key" not in records[-1]:
                     break
                 start = records[-1]["key"] + "\0"
-        return records
+        suffix = ":state:ended" if prefix == self._chords else ""
+        return [it for it in records if it.get("ttl") and "key" in it and it["key"].endswith(suffix)]
 
-    def _delete(self, records: list[Fields]) -> int:
-        """A result that was written again meanwhile stays."""
+    def _expire(self, records: list[Fields], excess: float, may_go: Callable[[Fields], bool] = bool) -> int:
+        """Replaces records by their marks until `excess` bytes are free. A record that has changed stays."""
         deleted = 0
-        for start in range(0, len(records), _DELETES_PER_WRITE):
-            steps = [_delete_unchanged(record) for record in records[start : start + _DELETES_PER_WRITE]]
-            mark = {"put": {"key": _EVICTED, "value": None, "ttl": _EVICTED_TTL}}
-            try:
-                answer = commit(self._client, {"success": [*steps, mark]})
-            except Error as error:
-                if not is_full(error):
-                    raise
-                answer = commit(self._client, {"success": steps})
-            deleted += sum(result["txn"]["succeeded"] for result in answer["results"][: len(steps)])
+        while records and excess > 0:
+            part, records = records[:_DELETES_PER_WRITE], records[_DELETES_PER_WRITE:]
+            found, _ = _results.read(self._client, [record["key"] for record in part])
+            # Another process is evicting too. Together they would evict twice as much.
+            if len(found) < len(part) / 2:
+                break
+            steps: list[Fields] = []
+            for record in ({**found[it["key"]], **it} for it in part if it["key"] in found):
+                if excess > 0 and may_go(record):
+                    key, mark = record["key"], self.mark_of(record)
+                    put = {"put": {"key": mark_key(key), "value": mark, "ttl": encode_ttl(record["ttl"])}}
+                    writes = [{"delete": {"key": key}}, *([put] if mark else [])]
+                    compare = {"key": key, "mod_revision": record["mod_revision"]}
+                    steps.append({"txn": {"compare": [compare], "success": writes}})
+                    excess -= _size_of(record) - (_KEY_BYTES if mark else 0)
+            if steps:
+                deleted += sum(it["txn"]["succeeded"] for it in commit(self._client, {"success": steps})["results"])
         return deleted
 
-    def _log(self, evicted: int) -> None:
-        self._unlogged += evicted
-        if self._unlogged and steady_clock() >= self._next_log:
-            log.warning(
-                "the %d oldest results have expired early, because results exceed their share of the store: shorten "
-                "result_expires, set ignore_result, or raise the limit of the store",
-                self._unlogged,
-            )
-            self._unlogged, self._next_log = 0, steady_clock() + _LOG_SECONDS
+
+# Celery makes a backend for each thread. They share one, by their client and the start of their results.
+shares: dict[tuple[Client, str], Share] = {}
 
 
-_shares: dict[tuple[Client, str], Share] = {}
-
-
-def share_of(client: Client, results: str, groups: str, chords: str) -> Share:
-    """Celery makes a backend for each thread. They share one."""
-    return _shares.setdefault((client, results), Share(client, results, groups, chords))
-
-
-def trim_all(client: Client, refusal: Error | None) -> bool:
+def trim_all(client: Client, need: Need, refusal: Error | None = None) -> bool:
     """Trims the results that the backends of this process have in a store. Returns whether it has evicted."""
-    shares = _shares.copy().items()
-    own = [share for (its, _), share in shares if its.settings.shares_endpoint(client.settings)]
-    return any([share.trim(refusal) for share in own if steady_clock() >= share.futile_until])
+    own = [share for (its, _), share in shares.copy().items() if its.settings.shares_endpoint(client.settings)]
+    return any([share.trim(need, refusal) for share in own if steady_clock() >= share.futile_until])
 
 
-def _size_at(refusal: Error | None) -> Size | None:
-    limit = refusal and refusal.details.get("limit")
-    return Size(limit, limit) if isinstance(limit, int) else None
-
-
-def _counted(key: str, value_bytes: int) -> int:
-    """Returns what a record with a deadline adds to the size of the store."""
-    return (2 * len(key) + value_bytes) * 5 // 4 + 96
-
-
-def _value_bytes(record: Fields) -> int:
+def _size_of(record: Fields) -> int:
     value = record.get("value")
     length = len(value) if isinstance(value, str) else 0
-    return length * 3 // 4 if record.get("format") == "binary" else length
-
-
-def _delete_unchanged(record: Fields) -> Fields:
-    compare = {"key": record["key"], "mod_revision": record["mod_revision"]}
-    return {"txn": {"compare": [compare], "success": [{"delete": {"key": record["key"]}}]}}
+    return _KEY_BYTES + (length * 3 // 4 if record.get("format") == "binary" else length) * 5 // 4

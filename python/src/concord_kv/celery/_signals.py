@@ -4,11 +4,14 @@ from typing import Any
 
 from celery import VERSION, signals
 from celery.concurrency.thread import TaskPool as ThreadPool
+from celery.exceptions import Reject
 
 from .._client import Client
 from .._redis_options import report
 from ._envelopes import START_PROPERTY
+from ._losses import StoreFull
 from ._redelivery import record_end, record_start
+from ._work import pass_on_position
 
 
 def _start_of(task: Any) -> tuple[Client, str] | None:
@@ -28,6 +31,13 @@ def _on_start(task: Any, **_: Any) -> None:
 def _on_end(task: Any, **_: Any) -> None:
     if start := _start_of(task):
         record_end(*start)
+
+
+def _fail_refused_retry(task: Any, retval: object, **_: Any) -> None:
+    """Celery rejects a task whose retry cannot be sent. Before 5.7, it stores no state for that."""
+    if isinstance(retval, Reject) and isinstance(retval.reason, StoreFull):
+        store_result = not task.ignore_result or task.store_errors_even_if_ignored
+        task.backend.mark_as_failure(task.request.id, retval.reason, request=task.request, store_result=store_result)
 
 
 def _include_in_children(sender: Any, **_: Any) -> None:
@@ -54,7 +64,9 @@ def _send_events_singly(sender: Any, **_: Any) -> None:
 
 if VERSION < (5, 7):
     signals.task_received.connect(_send_events_singly, weak=False)
+    signals.task_postrun.connect(_fail_refused_retry, weak=False)
 signals.worker_init.connect(_include_in_children, weak=False)
 signals.worker_ready.connect(_on_ready, weak=False)
 signals.task_prerun.connect(_on_start, weak=False)
+signals.task_prerun.connect(pass_on_position, weak=False)
 signals.task_postrun.connect(_on_end, weak=False)
