@@ -185,9 +185,10 @@ def test_a_group_is_read_although_its_results_exceed_one_answer(shop, db, relay,
     assert get(app.GroupResult("g", [app.AsyncResult(f"t{number}") for number in range(9)])) == list(range(9))
 
 
-def test_a_worker_that_has_lost_its_lease_reconnects(shop, db):
+@pytest.mark.parametrize("pool", ["threads", "gevent"])
+def test_a_worker_that_has_lost_its_lease_reconnects_and_later_stops_quietly(shop, db, pool):
     shop = shop(task_acks_late=True, broker_transport_options={"ttl": 3})
-    worker = shop.worker()
+    worker = shop.worker(pool=pool)
     result = shop.s("hold", "a").delay()
     wait_for(lambda: shop.starts("a"))
     with frozen(worker.pid):
@@ -197,6 +198,8 @@ def test_a_worker_that_has_lost_its_lease_reconnects(shop, db):
     assert get(result) == "a"
     shop.wait_until_ready()
     wait_for(lambda: is_drained(db))
+    worker.terminate()
+    assert worker.wait(PATIENCE) == 0 and "Exception ignored" not in shop.log()
 
 
 def test_a_connection_of_gevent_closes_after_the_end_of_the_thread_that_has_opened_it(script):

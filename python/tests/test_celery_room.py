@@ -81,26 +81,29 @@ def test_each_accepted_task_of_random_batches_ends_and_none_runs_again(
     set_limit(db, 8 * LIMIT)
     shop = shop(task_acks_late=acks_late, broker_transport_options={"ttl": 60})
     shop.worker("--loglevel", "warning", app=short_wait, pool=pool)
-    outcomes, ballast = [], 0
-    for size in (2000, 20_000, 60_000, 150_000, 400_000):
-        for number in range(ballast):
-            db.delete(f"ballast{number}")
+    outcomes, queue = [], db.queue("celery")
+    wait_for(lambda: queue.status().workers)
+    ballasts = generator.sample([0, 12, 20, 24, 32], 5)
+    for size, ballast in zip([2000, 20_000, 60_000, 150_000, 400_000], ballasts, strict=True):
+        queue.pause()
         results = [result for it in random_batch(shop, generator, size) if (result := is_accepted(it))]
         # Other data can take the room of tasks that were accepted.
-        ballast = generator.choice([0, 16, 22, 32])
         with contextlib.suppress(concord_kv.Error):
             for number in range(ballast):
                 db.put(f"ballast{number}", generator.randbytes(LIMIT // 4))
+        queue.resume()
         for result in results:
             try:
                 outcomes.append(type(get(result)))
             except (StoreFull, ChordError) as error:
                 outcomes.append(type(error))
         wait_for(lambda: is_drained(db))
+        for number in range(ballast):
+            db.delete(f"ballast{number}")
     get(shop.app.GroupResult("all", [shop.app.AsyncResult(id) for id in dict(shop.runs())]), propagate=False)
     print(collections.Counter(outcomes))
     assert str in outcomes and set(outcomes) != {str}
-    assert len(shop.runs()) == len(set(shop.runs())) and db.queue("celery").status().dead == 0
+    assert len(shop.runs()) == len(set(shop.runs())) and queue.status().dead == 0
 
 
 @pytest.mark.parametrize("kind", ["chain", "callback", "group", "chord"])

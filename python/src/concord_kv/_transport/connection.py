@@ -90,7 +90,7 @@ class Connection:
     def _close_socket(self) -> None:
         try:
             self._socket.close()
-        except AttributeError:
+        except (AttributeError, ValueError):
             # A socket of gevent needs the loop of the thread that has made it. That thread has ended.
             with contextlib.suppress(OSError):
                 os.close(self._socket.detach())
