@@ -194,6 +194,7 @@ def test_in_a_full_store_each_write_ends_visibly_and_no_task_runs_again(
     retried = shop.app.signature("grow", [4], {"retries": 2, "countdown": 600}).delay()
     senders = [s(name, name).delay() for name in ("decorated", "undecorated")]
     joined = chord([s("grow", 4) | s("grow", 4), s("grow", 3000)], s("grow", 4)).delay()
+    fanned = (s("grow", 4) | group(s("grow", 4), s("grow", 4))).delay()
     fill_store(db)
     worker = shop.worker(app=short_wait, pool=pool)
     errors = [get(result, propagate=False) for result in (large, linked.parent, retried, *senders)]
@@ -203,12 +204,12 @@ def test_in_a_full_store_each_write_ends_visibly_and_no_task_runs_again(
     else:
         # Not even a failure fits, so the reserve has only their ids.
         assert [type(error) for error in errors] == [ResultLost] * 5
-    for result in (linked, joined):
+    for result in (linked, joined, *fanned.results):
         assert isinstance(get(result, propagate=False), StoreFull | ChordError)
     wait_for(lambda: is_drained(db))
     worker.terminate()
     assert worker.wait(PATIENCE) == 0
-    assert len(shop.runs()) == len(set(shop.runs())) == 5
+    assert len(shop.runs()) == len(set(shop.runs())) == 6
     assert shop.starts("decorated") == shop.starts("undecorated") == [False]
     assert f"[{large.id}] succeeded" not in shop.log() and "have expired early or were lost" in health(directory)
 

@@ -14,6 +14,7 @@ from celery.exceptions import ChordError, ImproperlyConfigured, Reject, WorkerSh
 from celery.exceptions import TimeoutError as ResultTimeout
 from celery.result import GroupResult, allow_join_result, result_from_tuple
 from kombu.exceptions import EncodeError
+from kombu.utils.functional import maybe_list
 
 from .._client import Client
 from .._errors import Error
@@ -125,11 +126,13 @@ class Backend(KeyValueStoreBackend):
             exc = exc.reason
         if isinstance(exc, StoreFull) and hasattr(request, "concord_chain"):
             request.chain = request.concord_chain
-        try:
-            with _work.reporting(self.app, request, task_id):
+        with _work.reporting(self.app, request, task_id):
+            try:
                 super().mark_as_failure(task_id, exc, traceback, request, *others, **options)
-        except StoreFull as error:
-            log.error("the errbacks of the task %r are dropped: %s", task_id, error.__cause__ or error)
+            except StoreFull as error:
+                log.error("the errbacks of the task %r are dropped: %s", task_id, error.__cause__ or error)
+            if isinstance(exc, StoreFull) and options.get("store_result", True):
+                self._fail_all(getattr(request, "chain", None), exc)
 
     def wait_for_pending(
         self, result: Any, callback: object = None, propagate: bool = True, on_interval: Any = None, **options: Any
@@ -377,6 +380,19 @@ class Backend(KeyValueStoreBackend):
         log.exception("the chord %r has failed", request.group)
         failure = error if isinstance(error, ChordError) else ChordError(f"{stage} error: {error!r}")
         self.chord_error_from_stack(maybe_signature(request.chord, app=self.app), failure)
+        if isinstance(error, StoreFull):
+            self._fail_all(request.chord, failure)
+
+    def _fail_all(self, signatures: Any, error: Exception) -> None:
+        """Ends the tasks that will never be sent. Celery leaves those of groups, and before 5.7 of chords, pending."""
+        for signature in maybe_list(signatures) or ():
+            options = signature.get("options") or {}
+            self._fail_all(options.get("chain"), error)
+            if signature.get("subtask_type"):
+                for part in ("tasks", "header", "body"):
+                    self._fail_all(signature["kwargs"].get(part), error)
+            elif options.get("task_id"):
+                self.store_result(options["task_id"], error, states.FAILURE)
 
     def _join(self, members: Members) -> list[Any]:
         if len(members.results) < members.expected:
