@@ -212,6 +212,8 @@ def test_a_connection_of_gevent_closes_after_the_end_of_the_thread_that_has_open
         async def connect():
             made.extend([gevent.get_hub(), *(Connection(driver, socket.socket()) for _ in range(2))])
 
+        # Two threads that import the loop of gevent at once can block each other.
+        gevent.get_hub()
         made, errors, driver = [], [], native_threads()
         sys.unraisablehook = errors.append
         driver.spawn(connect(), "renewals")
