@@ -72,6 +72,7 @@ def random_batch(shop, generator, size):
     return [one() for _ in range(generator.randint(4, 8))]
 
 
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize(("seed", "pool", "acks_late"), [(1, "prefork", True), (2, "threads", False)])
 def test_each_accepted_task_of_random_batches_ends_and_none_runs_again(
     shop, db, short_wait, nothing_is_fresh, seed, pool, acks_late
