@@ -185,9 +185,10 @@ def test_a_group_is_read_although_its_results_exceed_one_answer(shop, db, relay,
     assert get(app.GroupResult("g", [app.AsyncResult(f"t{number}") for number in range(9)])) == list(range(9))
 
 
-def test_a_worker_that_has_lost_its_lease_reconnects(shop, db):
+@pytest.mark.parametrize("pool", ["threads", "gevent"])
+def test_a_worker_that_has_lost_its_lease_reconnects_and_later_stops_quietly(shop, db, pool):
     shop = shop(task_acks_late=True, broker_transport_options={"ttl": 3})
-    worker = shop.worker()
+    worker = shop.worker(pool=pool)
     result = shop.s("hold", "a").delay()
     wait_for(lambda: shop.starts("a"))
     with frozen(worker.pid):
@@ -197,6 +198,33 @@ def test_a_worker_that_has_lost_its_lease_reconnects(shop, db):
     assert get(result) == "a"
     shop.wait_until_ready()
     wait_for(lambda: is_drained(db))
+    worker.terminate()
+    assert worker.wait(PATIENCE) == 0 and "Exception ignored" not in shop.log()
+
+
+def test_a_connection_of_gevent_closes_after_the_end_of_the_thread_that_has_opened_it(script):
+    """The thread that renews the leases of a worker leaves such connections when the worker reconnects."""
+    code = """
+        import gc, gevent, socket
+        from concord_kv._drivers.native import native_threads
+        from concord_kv._transport.connection import Connection
+
+        async def connect():
+            made.extend([gevent.get_hub(), *(Connection(driver, socket.socket()) for _ in range(2))])
+
+        # Two threads that import the loop of gevent at once can block each other.
+        gevent.get_hub()
+        made, errors, driver = [], [], native_threads()
+        sys.unraisablehook = errors.append
+        driver.spawn(connect(), "renewals")
+        while not made or made[0].loop:
+            gevent.sleep(0.01)
+        made.pop().close()
+        made.clear()
+        gc.collect()
+        print(errors)
+    """
+    assert script(code, before="import gevent.monkey\ngevent.monkey.patch_all()").result() == "[]"
 
 
 def test_an_idle_worker_binds_its_queue_again_after_a_restore(shop, db, directory, tmp_path):
