@@ -157,6 +157,18 @@ def test_the_navigation_follows_the_index(tmp_path):
     ]
 
 
+def test_the_index_of_the_internals_adds_its_pages_to_the_navigation(tmp_path):
+    files = {
+        "docs/README.md": f"{INDEX}\n## Internals\n\n- [For contributors](internals/README.md)\n",
+        "docs/internals/README.md": "# Index\n\n## Formats\n\n- [Log](log-format.md)\n- [Jobs](../guide/jobs.md)\n",
+        "docs/internals/log-format.md": "# Log\n",
+    }
+    assert navigation.read(Repository(repository(tmp_path, FILES | files)))[-1]["Internals"] == [
+        {"For contributors": staged("docs/internals/README.md")},
+        {"Formats": [{"Log": "docs/internals/log-format.md"}]},
+    ]
+
+
 def test_the_overview_of_the_python_api_has_each_public_module_and_name():
     checkout = Repository(ROOT)
     public = {python_api.module_of_file(path) for path in checkout.files}

@@ -7,8 +7,13 @@ use std::collections::BTreeSet;
 use super::markdown;
 use super::source::{Finding, Source, Tree};
 
-/// Each directory with the index of its pages. The first entry that contains a page applies.
-const INDEXES: [(&str, &str); 2] = [("docs/adr/", "docs/adr/README.md"), ("docs/", "docs/README.md")];
+/// The start of a path, and the index of such pages. The first entry that matches a page applies, unless the page is that index.
+const INDEXES: [(&str, &str); 4] = [
+    ("docs/adr/", "docs/adr/README.md"),
+    ("docs/adr/README.md", "docs/internals/README.md"),
+    ("docs/internals/", "docs/internals/README.md"),
+    ("docs/", "docs/README.md"),
+];
 
 /// The names of the pages that registries show.
 const REGISTRY_PAGES: [&str; 2] = ["/crates-io.md", "/pypi.md"];
@@ -47,7 +52,7 @@ pub(super) fn link(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Requires that the index of the manual links to each page, and the index of the decision records to each record.
+/// Requires that each page is in its index: that of the manual, of the internals or of the decision records.
 pub(super) fn index(tree: &Tree) -> Vec<Finding> {
     let indexes = INDEXES.map(|(directory, index)| (directory, index, linked_files(tree, index)));
     let mut findings = Vec::new();
@@ -154,13 +159,18 @@ mod tests {
             ("docs/adr/README.md", "[1](1.md)"),
             ("docs/guide/a.md", ""),
             ("docs/guide/b.md", ""),
+            ("docs/internals/README.md", "[c](c.md)"),
+            ("docs/internals/c.md", ""),
+            ("docs/internals/d.md", ""),
         ]);
         assert_eq!(
             index(&tree),
             [
                 Finding::about("docs/adr/README.md", "no link to `docs/adr/2.md`"),
-                Finding::about("docs/README.md", "no link to `docs/adr/README.md`"),
+                Finding::about("docs/internals/README.md", "no link to `docs/adr/README.md`"),
                 Finding::about("docs/README.md", "no link to `docs/guide/b.md`"),
+                Finding::about("docs/README.md", "no link to `docs/internals/README.md`"),
+                Finding::about("docs/internals/README.md", "no link to `docs/internals/d.md`"),
             ]
         );
     }
