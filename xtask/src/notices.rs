@@ -1,4 +1,4 @@
-//! `notices`: writes the licences of what the program links into one file, which each artefact carries (ADR 154).
+//! `notices`: writes the licences of what the program links into one file, which each artefact carries (ADR 153).
 //!
 //! The file is committed, so only this command needs `cargo-bundle-licenses`. `deps` checks that it has the linked crates.
 

@@ -1,4 +1,4 @@
-//! What the id of a cluster states: when the cluster was formed, and how often it was recovered since (ADR 89).
+//! What the id of a cluster states: when the cluster was formed, and how often it was recovered since (ADR 126).
 //!
 //! ```text
 //!   family, 28 bits │ formed at, 36 bits │ a mark, 20 bits │ origin, 2 bits │ recoveries, 10 bits │ random, 32 bits

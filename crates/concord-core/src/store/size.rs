@@ -9,7 +9,7 @@
 //! Once the data has reached the limit, requests that would add to it are rejected. The request that reaches the limit
 //! may end within the margin. History uses what the data leaves, and is compacted beyond that. A delete therefore makes
 //! room at once, and the margin keeps the newest changes for watchers of a full store. Locks and elections have a small
-//! reserve beyond the limit. The index entries of a tenant leave room for others (ADR 111).
+//! reserve beyond the limit. The index entries of a tenant leave room for others (ADR 14).
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;

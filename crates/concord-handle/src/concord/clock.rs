@@ -1,4 +1,4 @@
-//! The two clocks of jobs: the wall clock of the leader for due times, and elapsed time for limits and pauses (ADR 116).
+//! The two clocks of jobs: the wall clock of the leader for due times, and elapsed time for limits and pauses (ADR 130).
 //!
 //! Not here: the clock of lease holders (`lease/clock.rs`).
 

@@ -1,4 +1,4 @@
-//! Hosted workers: clients of an interface that run jobs, while this process applies the rules for them (ADR 123).
+//! Hosted workers: clients of an interface that run jobs, while this process applies the rules for them (ADR 130).
 //!
 //! ```text
 //!   client ── claim ──▶ waits in a pool ◀── offers due jobs ── dispatcher: watches, ticks, sweeps, time limits

@@ -1,4 +1,4 @@
-//! Serves the routes on a Unix socket in a data directory, for its owner or for a guest (ADR 122).
+//! Serves the routes on a Unix socket in a data directory, for its owner or for a guest (ADR 143).
 //!
 //! Only users who may write the directory can connect, so a request without a token has all permissions. No browser
 //! reaches the socket. Not here: the life of the process and of the socket's file (`concord-server`).

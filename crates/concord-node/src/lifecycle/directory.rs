@@ -1,4 +1,4 @@
-//! What a data directory declares and records, and what each process may do with it (I30, I34, ADR 113, ADR 127).
+//! What a data directory declares and records, and what each process may do with it (I30, I34, ADR 143).
 //!
 //! ```text
 //!   a node starts ─▶ Ownership ─▶ program.json, declared.json, running.json

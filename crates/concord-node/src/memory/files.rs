@@ -4,7 +4,7 @@
 //!   | the node: the plan of a smaller memory | two snapshots | the log | further files |
 //! ```
 //!
-//! The log and the snapshots are sized to fit into that part. Beyond it, the directory behaves like a full disk (ADR 112).
+//! The log and the snapshots are sized to fit into that part. Beyond it, the directory behaves like a full disk (ADR 94).
 
 mod disk;
 

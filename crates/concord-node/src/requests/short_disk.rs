@@ -1,4 +1,4 @@
-//! The rule for the size of the disk, and the history that gives way if the disk is smaller (ADR 142).
+//! The rule for the size of the disk, and the history that gives way if the disk is smaller (ADR 141).
 //!
 //! ```text
 //!   free space + log + snapshots ──> the largest state that fits ──> a compaction, if the history exceeds it

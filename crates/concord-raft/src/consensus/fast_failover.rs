@@ -5,7 +5,7 @@
 //!                                                                      └──▶ pre-votes of the voters, in turn
 //! ```
 //!
-//! The lease only keeps a working leader in office. Reads do not rely on it (ADR 23), so a node that is mistaken about
+//! The lease only keeps a working leader in office. Reads do not rely on it (ADR 148), so a node that is mistaken about
 //! the process causes an unnecessary election at most. A majority must see the same, because the other nodes reject the
 //! pre-vote. If a machine or the network fails, nothing refuses connections, and `node/election_timer.rs` replaces the leader
 //! later.

@@ -1,4 +1,4 @@
-//! Keeps the cluster that an operator has chosen, and ends the others (ADR 120, ADR 126).
+//! Keeps the cluster that an operator has chosen, and ends the others (ADR 126).
 //!
 //! ```text
 //!   any node:      survey ─▶ compare ─▶ the nodes of all clusters freeze, and record that ─▶ tell the newest log of the chosen one

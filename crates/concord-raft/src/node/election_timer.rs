@@ -55,7 +55,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
 }
 
 /// Suspends openraft's own timeout while the node hears its leader. openraft counts only complete messages, and heartbeats can
-/// wait for seconds behind a large entry (ADR 40). Runs until the node stops.
+/// wait for seconds behind a large entry (ADR 138). Runs until the node stops.
 pub(super) async fn suspend_while_led<M: Machine>(inner: Arc<Inner<M>>) {
     let (engine, timing) = (&inner.engine, &inner.config.timing);
     loop {

@@ -1,4 +1,4 @@
-//! Tracks the views that outlive the next publication, to report the age of the oldest one (ADR 137).
+//! Tracks the views that outlive the next publication, to report the age of the oldest one (ADR 94).
 //!
 //! A view keeps everything that later writes replace. One that is never dropped doubles the memory of a node over time.
 //! Not here: the size of old views, and its bound (`old_views.rs`).

@@ -1,4 +1,4 @@
-//! Read replicas: members that never vote (ADR 55).
+//! Read replicas: members that never vote (ADR 63).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The choice of the voters: deploys, scaling and failures without an operator (ADR 63, 64).
+//! The choice of the voters: deploys, scaling and failures without an operator (ADR 63).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `concord serve`: serves a data directory on a Unix socket in it, for as long as it has clients (ADR 122, ADR 127).
+//! `concord serve`: serves a data directory on a Unix socket in it, for as long as it has clients (ADR 143).
 //!
 //! ```text
 //!   starter ─▶ server: lock the directory ── taken ─▶ open the store ─▶ bind ─▶ "ready" ─▶ no client is left ─▶ end

@@ -1,4 +1,4 @@
-"""Joins the concurrent gets of an event loop into bulk requests (ADR 150).
+"""Joins the concurrent gets of an event loop into bulk requests (ADR 125).
 
 I6: a get joins only a batch that has not been sent. A batch never reports an error: each of its gets then runs alone.
 """

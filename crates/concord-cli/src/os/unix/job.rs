@@ -1,7 +1,7 @@
 //! A command and the processes that it starts, on Linux and macOS.
 //!
 //! On a terminal, the job stays in the process group of the holder. So input, Ctrl-C, Ctrl-Z and pipelines work as they
-//! do without `concord` (ADR 96). This module reaps all children of the process. The holder and its guard each have a
+//! do without `concord` (ADR 109). This module reaps all children of the process. The holder and its guard each have a
 //! [`Job`], so each can end the job without the other.
 
 use std::fs::File;

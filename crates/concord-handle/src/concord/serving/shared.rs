@@ -1,4 +1,4 @@
-//! Many processes on one data directory: one owns it and runs the node, and the others are its guests (ADR 106).
+//! Many processes on one data directory: one owns it and runs the node, and the others are its guests (ADR 143).
 //!
 //! ```text
 //!   open ─▶ connect ── greeted ──▶ guest ── the connection ends ─┐

@@ -1,4 +1,4 @@
-//! The stored row of a schedule, and the choice of its next tick when clocks and time zones disagree (ADR 116).
+//! The stored row of a schedule, and the choice of its next tick when clocks and time zones disagree (ADR 130).
 //!
 //! Release 0.6 keeps the fields that it does not know, but does not update them. So each is valid only as far as it says.
 

@@ -1,4 +1,4 @@
-//! Reads the archive back as a restore would, and compares the result with the live state (ADR 81). All calls block.
+//! Reads the archive back as a restore would, and compares the result with the live state (ADR 80). All calls block.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Keeps the backups of `concord serve` in the folder that the operator has given them (I34, ADR 144).
+//! Keeps the backups of `concord serve` in the folder that the operator has given them (I34, ADR 143).
 //!
 //! Any client starts the server, also while the disk of the backups is not mounted, or in a container without it. The server
 //! then serves, but uses no file at that path. It continues when the folder is back, or when an operator accepts a new one.

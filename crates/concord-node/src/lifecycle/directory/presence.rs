@@ -1,4 +1,4 @@
-//! `running.json`: shows a running node to processes that do not share its locks (ADR 115).
+//! `running.json`: shows a running node to processes that do not share its locks (ADR 143).
 //!
 //! FUSE, NFS with `nolock` and the shared folders of virtual machines keep locks to one view of a directory.
 //!

@@ -1,4 +1,4 @@
-//! Runs the ordinary node on the files of a directory without changing a byte, and without a lock (ADR 114).
+//! Runs the ordinary node on the files of a directory without changing a byte, and without a lock (ADR 143).
 //!
 //! A program can start at any moment. So a reader is only used if the files have stayed the same while it was loaded.
 

@@ -1,4 +1,4 @@
-//! Checks an archive: reads its files, and compares a replay with checksums that the live store recorded (ADR 81).
+//! Checks an archive: reads its files, and compares a replay with checksums that the live store recorded (ADR 80).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,13 +2,13 @@
 //!
 //! openraft has at most one heartbeat in flight to each member, and sends it to learners too. A read would wait for two
 //! round trips, and each round would cost a message for every replica. So a round sends heartbeats of its own, to the
-//! voters only. It counts only the answers to these calls. See `docs/adr/0023-leader-confirmation.md`.
+//! voters only. It counts only the answers to these calls. See `docs/adr/0148-linearizable-reads.md`.
 //!
 //! openraft runs the round while no quorum has answered it recently. It may then have to stay silent, so that the other
 //! voters can elect a leader.
 //!
 //! The request of a follower stands for its answer to a heartbeat, but only for its own reads. If that completes a quorum,
-//! they need no round. See `docs/adr/0148-a-follower-confirms-its-own-reads.md`.
+//! they need no round. See `docs/adr/0148-linearizable-reads.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

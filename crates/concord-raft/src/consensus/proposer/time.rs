@@ -9,7 +9,7 @@
 //! ends no lease early. The replicated clock is set forward to a wall clock only after the
 //! whole cluster was stopped, when no node has measured the time. That jump extends all leases, unless none of their
 //! holders can be alive. ADR 24 gives the reasons. A clock that is ahead of the wall clock is set forward by the time
-//! since the stop, if the node knows that (ADR 128).
+//! since the stop, if the node knows that (ADR 143).
 //!
 //! A new leader counts from the last entry of its predecessors, so it stamps nothing before it has applied that entry.
 
@@ -170,7 +170,7 @@ impl LeaderTime {
     /// Returns how long the log may go without an entry after the last one.
     fn rest(&self, deadline: Timestamp) -> Millis {
         let left = deadline.since(self.latest).get();
-        // A new leader can be late by one rest, which prolongs leases and never shortens them (ADR 118).
+        // A new leader can be late by one rest, which prolongs leases and never shortens them (ADR 24).
         Millis::new(sole_voter_rest_ms(left).max(left / REST_PART)).clamp(TICK, REST_MAX)
     }
 

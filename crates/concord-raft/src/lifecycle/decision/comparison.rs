@@ -1,4 +1,4 @@
-//! Compares the clusters of a deployment for an operator, and decides whether the choice of one can be carried out (ADR 120).
+//! Compares the clusters of a deployment for an operator, and decides whether the choice of one can be carried out (ADR 126).
 
 mod warnings;
 

@@ -1,4 +1,4 @@
-//! Decides whether a member serves no client because of another cluster, and when that hold lasts (I28, ADR 119).
+//! Decides whether a member serves no client because of another cluster, and when that hold lasts (I28, ADR 126).
 //!
 //! ```text
 //!   serves ──▶ holds ── the other cluster continues ──▶ recorded ── only an operator ──▶ a new cluster

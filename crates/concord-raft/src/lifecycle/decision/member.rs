@@ -69,7 +69,7 @@ pub(super) fn decide(inputs: &Inputs) -> Decision {
     }
 }
 
-/// Returns whether a working member does not know this node's id (ADR 64).
+/// Returns whether a working member does not know this node's id (ADR 63).
 fn has_forgotten(member: &Profile, own: &Seat) -> bool {
     let is_unknown = match &member.description.acquaintance {
         Acquaintance::Unknown => true,

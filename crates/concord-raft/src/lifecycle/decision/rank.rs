@@ -1,4 +1,4 @@
-//! Decides which of two clusters stops serving (I28, ADR 119).
+//! Decides which of two clusters stops serving (I28, ADR 126).
 //!
 //! The nodes of both clusters call [`yields`] with the same facts, so at most one of the two stops. The facts can change
 //! between their calls. Then both may stop for a moment. `hold` records the result when it is certain.

@@ -1,4 +1,4 @@
-//! The rules of the membership for read replicas (ADR 55).
+//! The rules of the membership for read replicas (ADR 63).
 //!
 //! A replica is a learner whose store id has a mark (`identity/generation.rs`). The membership has that id, so every leader
 //! knows the replicas, also those that do not answer.

@@ -1,4 +1,4 @@
-//! Replaces the cluster in a data directory by its successor: for both kinds of recovery, and for each new epoch (ADR 105).
+//! Replaces the cluster in a data directory by its successor: for both kinds of recovery, and for each new epoch (ADR 126).
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The membership record: what a cluster replicates about its members beside Raft's membership (ADR 64).
+//! The membership record: what a cluster replicates about its members beside Raft's membership (ADR 63).
 //!
 //! It has the set number of voters, and the members that may return. A member that is listed when it leaves the
 //! membership is *forgotten*. Any other is *removed*, and its id goes into the list of removed ids. Only the leader writes the record.

@@ -1,7 +1,7 @@
 //! Reads a .env file. Every value is text.
 //!
 //! The format has no standard. This reader expands only names that the file has set, and rejects or notes what programs
-//! read in different ways. The libraries for the format replace `$word` in a password without an error (ADR 96).
+//! read in different ways. The libraries for the format replace `$word` in a password without an error (ADR 109).
 
 mod value;
 

@@ -2,7 +2,7 @@
 //!
 //! The key of a job's state begins with a due time or a lease, so its id does not lead to it. A node therefore keeps an
 //! index in memory for each queue in which a job was looked up. The index is derived from the keys and their changes, so
-//! it is right whichever release has written them (ADR 117).
+//! it is right whichever release has written them (ADR 130).
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};

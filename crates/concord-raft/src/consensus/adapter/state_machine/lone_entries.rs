@@ -1,4 +1,4 @@
-//! Detects that writes come one at a time. Their entries are then applied in the task group (ADR 134).
+//! Detects that writes come one at a time. Their entries are then applied in the task group (ADR 110).
 //!
 //! The thread that has synced such an entry also applies it and answers its caller. Concurrent writes are applied
 //! outside the group, where they overlap with the next sync. Safety does not depend on this choice.
