@@ -23,7 +23,7 @@ def path(service: str) -> str:
 
 
 def key_prefix(service: str) -> str:
-    """Returns the start of the keys of its instances, as docs/reference/keys.md lists them."""
+    """Returns the start of the keys of its instances, as docs/reference/key-layout.md lists them."""
     tenant, _, name = service.rpartition("#")
     return f"{tenant}:service:{name}#" if tenant else f"service:{name}#"
 
