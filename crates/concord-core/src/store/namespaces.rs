@@ -15,7 +15,6 @@ use crate::key::namespace_of;
 use crate::limits::{
     NAMESPACE_KEYS_EMPTIED_PER_BATCH, NAMESPACES_MAX, WORKER_RESERVE_BYTES, WORKER_RESERVE_KEYS,
 };
-use crate::mutants::mutant;
 use crate::namespace::{NamespaceCell, NamespaceEdit, is_namespace};
 use crate::record::RecordRef;
 use crate::reply::{InvalidRequestReason, Quota, Rejection};
@@ -135,7 +134,7 @@ impl Store {
             return Ok(());
         };
         // A busy tenant keeps its locks. The quota of leases bounds these renewals. A rate of 0 stops a tenant wholly.
-        if rate > 0 && self.is_timely_renewal(request) && !mutant!("renewals-count-against-the-rate") {
+        if rate > 0 && self.is_timely_renewal(request) {
             return Ok(());
         }
         namespace

@@ -98,7 +98,7 @@ impl ClientKey {
 
     fn not_held(&self) -> Error {
         let message = format!(
-            "lease {} neither holds `{}` nor waits for it",
+            "lease {} has no key for `{}`: that has expired, was removed or replaced, or has never existed",
             self.lease, self.name
         );
         Error::new(ErrorKind::LeaseNotFound, message).with("lease", self.lease.get())
