@@ -53,7 +53,7 @@ rows! {
     "audit.on_failure": choice<AuditFailure> => (node.audit?.on_failure),
         "`allow` or `block` requests while audit lines cannot be written";
     "audit.log_reads": boolean => (node.audit?.log_reads),
-        "also log reads; rejected reads are always logged";
+        "also log reads and renewals of leases; rejected ones are always logged";
     "audit.key_mode": choice<AuditKeyMode> => (node.audit?.key_mode),
         "`plain`: lines contain the keys. `hash`: lines contain only hashes of the keys";
     "audit.secret_file": path, shown as |values| values.node.audit.as_ref()?.secret.shown(),
