@@ -62,7 +62,7 @@ mod traces;
 mod txns;
 mod undo;
 mod watches;
-pub(crate) mod wire;
+mod wire;
 mod write_ids;
 
 /// A client for plain HTTP. The library needs a TLS configuration even so.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use concord_kv::mirror::Status;
 use concord_server::Concord;
 use concord_server::client::Request;
-use concord_server::mirror::Status;
 use futures::TryStreamExt as _;
 use rustix::process::Signal;
 use serde_json::json;

@@ -140,8 +140,8 @@ impl Contenders {
     }
 
     fn record_refusal(&self, value: String, error: &ClientError) {
-        let is_queued = matches!(error, ClientError::Refused { details, .. } if details["queued"].is_u64());
-        if !error.may_have_written() && !is_queued {
+        // With `queued`, the error says that the lease keeps its place.
+        if !error.may_have_happened() && !error.details()["queued"].is_u64() {
             let error = error.to_string();
             let refusal = Refusal {
                 value,

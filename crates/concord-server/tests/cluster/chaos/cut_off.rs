@@ -1,14 +1,31 @@
 //! I38: a node that is cut off ends the requests that wait there, and keeps the place of a waiting lease.
 
+use std::net::SocketAddr;
+
 use concord_server::client::Request;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::faults::Victims;
-use crate::api_suite::wire::send;
-use crate::process::{eventually, retry};
+use crate::process::{PATIENCE, eventually, retry};
 
 const LOCK: &str = "/api/v1/locks/quiet";
-const JSON: &str = "content-type: application/json";
+
+/// Sends a request once, and returns the whole response. The usual client would repeat it.
+async fn send(node: SocketAddr, request: &str, body: &str) -> String {
+    let length = body.len();
+    let request = format!(
+        "{request} HTTP/1.1\r\nhost: {node}\r\nconnection: close\r\n\
+         content-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}"
+    );
+    let (mut stream, mut response) = (TcpStream::connect(node).await.unwrap(), String::new());
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let read = timeout(PATIENCE, stream.read_to_string(&mut response)).await;
+    assert!(read.is_ok(), "I38: the node keeps a client waiting: {request}");
+    response
+}
 
 /// Cuts the first node off while clients wait there. Heals the links when all of them have learned it.
 pub(super) async fn check(victims: &Victims) {
@@ -24,8 +41,7 @@ pub(super) async fn check(victims: &Victims) {
     }
     ask(Request::post(LOCK).json(&json!({"lease": leases[0]}))).await;
 
-    let url = format!("http://{}", node.http);
-    let get = async |path: &str| send(&url, "GET", &format!("/api/v1/{path}"), "", b"").await;
+    let get = async |path: &str| send(node.http, &format!("GET /api/v1/{path}"), "").await;
     let waiting = json!({"lease": leases[1], "wait": "5m"}).to_string();
     let cut = async {
         let queue = async || ask(Request::get(LOCK)).await["waiting"][0]["token"].as_u64();
@@ -39,17 +55,17 @@ pub(super) async fn check(victims: &Victims) {
         get("watch?prefix=quiet&wait=5m"),
         get("elections/quiet/observe"),
         get("services/quiet/observe"),
-        send(&url, "POST", LOCK, JSON, waiting.as_bytes()),
+        send(node.http, "POST /api/v1/locks/quiet", &waiting),
         cut,
     );
     for answer in [poll, leaders, instances, get("watch?prefix=quiet&wait=1ms").await] {
         // On a machine with other work, a request may arrive only after the cut.
-        let body = String::from_utf8_lossy(&answer.body);
-        assert!(answer.status == 503 || body.contains("not_ready"), "I38: {body}");
+        let is_told = answer.starts_with("HTTP/1.1 503") || answer.contains("not_ready");
+        assert!(is_told, "I38: {answer}");
     }
-    assert_eq!(waiter.json()["error"]["details"]["queued"], token);
+    assert!(waiter.contains(&format!(r#""queued":{token}"#)), "{waiter}");
     let eventual = get("watch?prefix=quiet&wait=1ms&consistency=eventual").await;
-    assert_eq!(eventual.status, 200);
+    assert!(eventual.starts_with("HTTP/1.1 200"), "{eventual}");
 
     victims.links.heal();
     let revoke = |lease: u64| Request::delete(format!("/api/v1/leases/{lease}")).idempotent(None);
