@@ -26,7 +26,7 @@
 // Rustdoc shows the groups of methods in this order.
 mod read;
 mod scan;
-mod write;
+pub(crate) mod write;
 
 mod bulk;
 mod lease;

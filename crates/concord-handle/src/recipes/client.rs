@@ -160,13 +160,28 @@ async fn send(
     }
 }
 
-/// Reads a lease of the client for an answer, before the write that uses it. Its deadline may be later by then.
-pub(super) async fn lease_of_client(concord: &Concord, lease: LeaseId) -> Result<Leased, Error> {
+/// Runs a write that uses a lease of the client, and adds that lease to its result. `None`: the write has changed nothing.
+///
+/// The lease is read first, because a read after the write could fail. Its deadline may be later by then.
+pub(super) async fn with_lease_of_client<T>(
+    concord: &Concord,
+    lease: LeaseId,
+    write: impl Future<Output = Result<Option<T>, Error>>,
+) -> Result<Option<(Leased, T)>, Error> {
     let read = || concord.lease_info(lease).limit(1);
-    match read().eventual().await {
+    let found = match read().eventual().await {
         // Another node may have granted it just now.
-        Err(error) if error.kind() == ErrorKind::LeaseNotFound => Ok(read().await?.lease),
-        found => Ok(found?.lease),
+        Err(error) if error.kind() == ErrorKind::LeaseNotFound => read().await,
+        found => found,
+    };
+    match found {
+        Ok(found) => Ok(write.await?.map(|written| (found.lease, written))),
+        // An earlier attempt may have used the lease. Only the write finds that out.
+        Err(ended) if ended.kind() == ErrorKind::LeaseNotFound && has_write_id() => match write.await? {
+            Some(_) => Err(unconfirmed(ended)),
+            None => Err(ended),
+        },
+        Err(error) => Err(error),
     }
 }
 

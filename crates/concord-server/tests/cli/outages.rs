@@ -30,7 +30,7 @@ async fn a_waiting_command_reports_an_outage_and_outlasts_it() {
     assert!(notes.any(|line| line.contains("has not answered for")));
     cluster.start_all();
     cluster.ready().await;
-    let release = Request::delete("/api/v1/locks/job").query("lease", Some(&held["lease"]));
+    let release = Request::delete(format!("/api/v1/leases/{}", held["lease"]));
     let (release, client) = (release.idempotent(None), cluster.client());
     retry("the release", async || client.send(&release).await).await;
     assert_eq!(waiting.line(), "in");

@@ -17,7 +17,7 @@ use concord_core::mutant;
 use concord_node::rates::counted_once;
 use tokio::runtime::Handle;
 
-use super::{Held, lease_of_client, unconfirmed};
+use super::{Held, unconfirmed, with_lease_of_client};
 use crate::concord::new_lease::{NewLease, derived_lease_id};
 use crate::concord::retried::has_write_id;
 use crate::concord::write_id::with_write_id;
@@ -86,9 +86,8 @@ impl Application {
         let conditions = Vec::from_iter(wait.is_zero().then(|| entrance::is_empty(&place)));
         let build = |lease| entrance::transaction(&place, "", lease, &value, &conditions);
         if let Some(id) = self.lease {
-            let lease = lease_of_client(concord, id).await?;
-            let done = concord.draft(build(id)).await?;
-            return Ok(Entered::of(&done, id).map(|entered| (lease, entered)));
+            let enter = async { Ok(Entered::of(&concord.draft(build(id)).await?, id)) };
+            return with_lease_of_client(concord, id, enter).await;
         }
         let id = match idempotency_key {
             Some(name) => {

@@ -13,9 +13,10 @@ use super::{Entry, Instance, Registry};
 use crate::concord::Concord;
 use crate::concord::background::{FeedReader, is_history_lost};
 use crate::concord::retried::has_write_id;
+use crate::concord::write::unexpected_reply;
 use crate::error::{Error, ErrorKind};
 use crate::recipes::Observation;
-use crate::recipes::client::{ClientKey, Held, lease_of_client, unconfirmed};
+use crate::recipes::client::{ClientKey, Held, unconfirmed, with_lease_of_client};
 use crate::recipes::line::Line;
 use crate::recipes::name::{Kind, Place};
 use crate::recipes::observer::{self, Holders, by_key};
@@ -38,10 +39,11 @@ impl Registry {
         let register = async {
             let (lease, token) = match lease {
                 None => entry.replace_with_new_lease(&value).await?,
-                Some(id) => (
-                    lease_of_client(&self.concord, id).await?,
-                    entry.replace_by(id, &value).await?,
-                ),
+                Some(id) => {
+                    let replace = async { entry.replace_by(id, &value).await.map(Some) };
+                    let replaced = with_lease_of_client(&self.concord, id, replace).await?;
+                    replaced.ok_or_else(unexpected_reply)?
+                }
             };
             // The reply to a retry may be old, and its instance may have ended since.
             if has_write_id() {

@@ -296,7 +296,6 @@ async fn a_refused_list_tells_the_key_that_was_not_allowed() {
     db.shutdown().await.unwrap();
 }
 
-/// This includes a lock, which grants its lease in a separate task.
 #[tokio::test]
 async fn what_is_done_for_a_request_has_its_id() {
     let dir = tempfile::tempdir().unwrap();
@@ -310,7 +309,7 @@ async fn what_is_done_for_a_request_has_its_id() {
         assert_eq!(reply.status, status);
     }
     let lines = lines(&db).await;
-    assert_eq!(events(&lines, "lease_grant")[0]["request_id"], "held");
+    assert_eq!(events(&lines, "txn")[0]["request_id"], "held");
     let refused = events(&lines, "hold");
     assert_eq!(refused[0]["request_id"], "refused");
     assert_eq!(refused[0]["result"], "forbidden");

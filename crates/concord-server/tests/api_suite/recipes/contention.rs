@@ -148,6 +148,32 @@ async fn i38_a_refused_request_leaves_no_lease_and_no_key() {
 }
 
 #[tokio::test]
+async fn i38_the_retry_of_an_applied_request_is_no_definite_refusal_after_its_lease_has_ended() {
+    let (cluster, routes) = start().await;
+    let url = cluster.url(0);
+    for (method, path) in [("POST", "elections/e"), ("PUT", "services/web/instances/a")] {
+        let lease = grant(&routes).await;
+        let position = &routes.fetch("write-position").await.unwrap()["position"];
+        let headers =
+            format!("content-type: application/json\r\nx-concord-write-id: {position}-{lease:032x}");
+        let (path, body) = (
+            format!("/api/v1/{path}"),
+            json!({"lease": lease, "value": "v"}).to_string(),
+        );
+        assert_eq!(
+            send(&url, method, &path, &headers, body.as_bytes()).await.status,
+            200
+        );
+        delete(&routes, format!("leases/{lease}")).await;
+        assert_eq!(
+            send(&url, method, &path, &headers, body.as_bytes()).await.code(),
+            "outcome_unknown"
+        );
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn a_second_campaign_of_the_leader_publishes_its_value() {
     let (cluster, routes) = start().await;
     let lease = grant(&routes).await;
