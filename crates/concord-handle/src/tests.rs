@@ -6,6 +6,7 @@ mod index_checks;
 mod lifecycle;
 pub(crate) mod link;
 mod lookups;
+mod steps;
 mod subscriptions;
 mod tables;
 mod telemetry;

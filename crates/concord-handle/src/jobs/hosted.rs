@@ -35,6 +35,7 @@ use super::stored::{Entry, FORMAT, Keys, State, keys_of, millis, worker_key};
 use super::worker::Options;
 use crate::concord::Concord;
 use crate::concord::background::detached;
+use crate::concord::retried::has_write_id;
 use crate::concord::write_id::with_write_id;
 use crate::error::{Error, ErrorKind};
 use crate::limits::JOB_ID_BYTES_MAX;
@@ -190,10 +191,16 @@ impl HostedWorker {
         let txn = txn.otherwise(prefix(keys.prefix()).get_first(1));
         let written = match txn.otherwise(key(&own).delete()).await {
             Ok(done) => done.revision,
-            Err(error) if db.is_passing(&error) => return Err(error),
+            // The key may exist, no revocation would arrive, or a retry needs the lease.
+            Err(error)
+                if error.may_have_written()
+                    || db.is_outage(&error)
+                    || (db.is_passing(&error) && has_write_id()) =>
+            {
+                return Err(error.after_write());
+            }
             Err(error) => {
-                // If this fails too, the lease expires.
-                drop(with_write_id(None, async { db.lease_revoke(lease.id).await }).await);
+                with_write_id(None, db.abandon_lease(lease.id)).await;
                 return Err(error);
             }
         };
@@ -240,12 +247,12 @@ impl HostedWorker {
         let renewal = async {
             let pool = self.pool().await?;
             let ttl = self.db.lease_keep_alive(self.lease).await?.ttl;
-            let mut stored = pool.read_claims(self).await?;
+            let mut stored = pool.read_claims(self).await.map_err(Error::after_write)?;
             let existing: BTreeSet<ClaimToken> = stored.iter().map(ClaimToken::of).collect();
             let (abandoned, revision) = pool.compare_list(self.lease, &held, listed_after);
             stored.retain(|entry| abandoned.contains(&ClaimToken::of(entry)));
-            self.release(&stored).await?;
-            let notices = self.read_notices(&held).await?;
+            self.release(&stored).await.map_err(Error::after_write)?;
+            let notices = self.read_notices(&held).await.map_err(Error::after_write)?;
             let ended = held.difference(&existing).cloned();
             let (cancelled, lost) = ended.partition(|claim| notices.contains(claim));
             Ok(Renewal {
@@ -280,9 +287,7 @@ impl HostedWorker {
         let stopped = with_write_id(None, async {
             // No claim is applied after this write, because each compares the key.
             db.put(self.key(), "").lease(self.lease).if_present().await?;
-            self.release(&self.stored_claims().await?.0).await?;
-            self.read_notices(&BTreeSet::new()).await?;
-            db.lease_revoke(self.lease).await
+            self.clean_up().await.map_err(Error::after_write)
         });
         let has_no_worker = |error: &Error| {
             matches!(
@@ -292,8 +297,15 @@ impl HostedWorker {
         };
         match stopped.await {
             Err(error) if has_no_worker(&error) => self.check_ended().await,
-            stopped => stopped.map(drop),
+            stopped => stopped,
         }
+    }
+
+    /// Releases the claims of a worker that stops, deletes its notices, and revokes its lease.
+    async fn clean_up(&self) -> Result<(), Error> {
+        self.release(&self.stored_claims().await?.0).await?;
+        self.read_notices(&BTreeSet::new()).await?;
+        self.db.lease_revoke(self.lease).await.map(drop)
     }
 
     /// Fails if a worker that the caller could not stop still lives.

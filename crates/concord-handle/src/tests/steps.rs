@@ -1,0 +1,44 @@
+//! An operation with several steps reports a definite refusal only if it has changed nothing.
+
+use crate::jobs::hosted::{HostedOptions, HostedWorker};
+use crate::{Concord, Config};
+
+/// Returns a store with the tenant `acme`, and a handle of that tenant.
+async fn open_with_tenant() -> (Concord, Concord) {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    db.tenants().create("acme").await.unwrap();
+    let token = db.create_token().role("tenant_acme").await.unwrap();
+    let acme = db.as_principal(token.secret.expose());
+    (db, acme)
+}
+
+#[tokio::test]
+async fn a_worker_that_is_refused_for_its_rate_leaves_no_lease() {
+    let (db, acme) = open_with_tenant().await;
+    db.tenants().update("acme").max_ops_per_sec(1).await.unwrap();
+    // The grant uses up the rate, unless the machine pauses for a second.
+    let started = HostedWorker::start(&acme, "acme#q", HostedOptions::default()).await;
+    assert_eq!(db.leases().await.unwrap().len(), usize::from(started.is_ok()));
+    assert!(!started.is_err_and(|error| error.may_have_written()));
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_worker_that_is_partly_stopped_reports_a_write() {
+    let (db, acme) = open_with_tenant().await;
+    let options = HostedOptions {
+        ttl: Some(std::time::Duration::from_mins(5)),
+        ..HostedOptions::default()
+    };
+    let (worker, _) = HostedWorker::start(&acme, "acme#q", options).await.unwrap();
+    db.tenants().update("acme").max_ops_per_sec(1).await.unwrap();
+    while let Err(error) = worker.stop().await {
+        let records = db.scan().prefix("acme:").await.unwrap().records;
+        let is_stopping = records.iter().any(|record| record.value.as_text() == Some(""));
+        assert_eq!(error.may_have_written(), is_stopping, "{error}");
+        if is_stopping {
+            break;
+        }
+    }
+    db.shutdown().await.unwrap();
+}
