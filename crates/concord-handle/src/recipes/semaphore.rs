@@ -1,5 +1,6 @@
 //! The semaphore: a fixed number of permits, granted in the order of requests.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::claim::{Application, Claim, wait_in_line};
@@ -71,7 +72,9 @@ impl Semaphore {
                 missing,
             },
         };
-        wait_in_line(|| self.enter(count), standing).await.map(Guard::new)
+        let has_stored = AtomicBool::new(false);
+        let claim = wait_in_line(|| self.enter(count, &has_stored), standing).await;
+        claim.map(Guard::new).map_err(|error| marked(error, &has_stored))
     }
 
     /// Does the same as [`Semaphore::acquire`] for up to this time. Returns `None` if the permits were not free in
@@ -95,16 +98,19 @@ impl Semaphore {
             self.check(count)?;
             return Ok(None);
         }
-        let claim = self.enter(count).await?;
-        let earlier = claim.earlier().await?;
+        let has_stored = AtomicBool::new(false);
+        let failed = |error| marked(error, &has_stored);
+        let claim = self.enter(count, &has_stored).await.map_err(failed)?;
+        let earlier = claim.earlier().await.map_err(failed)?;
         if self.missing(&earlier, count) > 0 {
-            claim.release().await?;
+            // After an error, the key stays until its lease expires.
+            claim.release().await.map_err(Error::after_write)?;
             return Ok(None);
         }
         Ok(Some(Guard::new(claim)))
     }
 
-    async fn enter(&self, count: u64) -> Result<Claim, Error> {
+    async fn enter(&self, count: u64, has_stored: &AtomicBool) -> Result<Claim, Error> {
         self.check(count)?;
         let shared = self.application.place.clone()?.shared();
         let application = Application {
@@ -112,7 +118,7 @@ impl Semaphore {
             ..self.application.clone()
         };
         loop {
-            self.agree(&shared).await?;
+            has_stored.fetch_or(self.agree(&shared).await?, Ordering::Relaxed);
             // Checked again with the put: the number may have changed since the first check.
             let is_agreed = key(&shared).value().is(self.permits.to_string());
             if let Some(claim) = application.enter_if(vec![is_agreed]).await? {
@@ -121,13 +127,16 @@ impl Semaphore {
         }
     }
 
-    /// Stores the number of permits, or checks that the stored one is the same.
-    async fn agree(&self, shared: &str) -> Result<(), Error> {
+    /// Stores the number of permits, or checks that the stored one is the same. Returns whether it has stored it.
+    async fn agree(&self, shared: &str) -> Result<bool, Error> {
         let concord = &self.application.concord;
         let mut found = concord.get(shared).await?.data;
         if found.is_none() {
             let put = key(shared).put(self.permits.to_string());
-            concord.txn().when(key(shared).is_absent()).then(put).await?;
+            let done = concord.txn().when(key(shared).is_absent()).then(put).await?;
+            if done.succeeded {
+                return Ok(true);
+            }
             found = concord.get(shared).await?.data;
         }
         let permits = found.as_ref().and_then(|entry| entry.text()?.parse::<u64>().ok());
@@ -136,8 +145,8 @@ impl Semaphore {
                 let message = format!("the semaphore has {permits} permits, not {}", self.permits);
                 Err(Error::new(ErrorKind::ConditionFailed, message).with("permits", permits))
             }
-            Some(_) => Ok(()),
-            None if found.is_none() => Ok(()),
+            Some(_) => Ok(false),
+            None if found.is_none() => Ok(false),
             None => {
                 let message = format!("`{shared}` does not contain a number of permits");
                 Err(Error::new(ErrorKind::InvalidValue, message))
@@ -157,6 +166,15 @@ impl Semaphore {
     fn missing(&self, earlier: &[Holder], count: u64) -> u64 {
         let taken = earlier.iter().map(permits_of).fold(count, u64::saturating_add);
         taken.saturating_sub(self.permits)
+    }
+}
+
+/// Marks the error of a request that has stored the number of permits, which stays.
+fn marked(error: Error, has_stored: &AtomicBool) -> Error {
+    if has_stored.load(Ordering::Relaxed) {
+        error.after_write()
+    } else {
+        error
     }
 }
 

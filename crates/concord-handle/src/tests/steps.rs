@@ -1,7 +1,7 @@
 //! An operation with several steps reports a definite refusal only if it has changed nothing.
 
 use crate::jobs::hosted::{HostedOptions, HostedWorker};
-use crate::{Concord, Config};
+use crate::{Concord, Config, ErrorKind};
 
 /// Returns a store with the tenant `acme`, and a handle of that tenant.
 async fn open_with_tenant() -> (Concord, Concord) {
@@ -39,6 +39,21 @@ async fn a_worker_that_is_partly_stopped_reports_a_write() {
         if is_stopping {
             break;
         }
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_semaphore_that_has_stored_its_number_of_permits_reports_a_write() {
+    let (db, acme) = open_with_tenant().await;
+    db.tenants().update("acme").max_keys(1).await.unwrap();
+    let pool = acme.semaphore("acme#pool", 2);
+    for is_first_use in [true, false] {
+        let error = pool.acquire(1).await.unwrap_err();
+        assert_eq!(
+            (error.kind(), error.may_have_written()),
+            (ErrorKind::QuotaExceeded, is_first_use)
+        );
     }
     db.shutdown().await.unwrap();
 }
