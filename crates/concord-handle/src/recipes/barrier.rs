@@ -172,7 +172,8 @@ impl DoubleBarrier {
             ));
         }
         let claim = self.application.enter().await?;
-        let all = self.gather(&claim).await?;
+        // The arrival may have let the others pass.
+        let all = self.gather(&claim).await.map_err(Error::after_write)?;
         Ok(Arrived {
             place: claim.place().clone(),
             all,
@@ -259,12 +260,15 @@ impl Arrived {
         loop {
             let line = concord
                 .patiently(|| Line::read(&concord, &self.place, Freshness::Now))
-                .await?;
+                .await
+                .map_err(Error::after_write)?;
             let mut others = line.holders.iter();
             let Some(other) = others.find(|holder| self.all.contains(&holder.token)) else {
                 return Ok(());
             };
-            end_of(&concord, other.key.as_bytes(), line.revision).await?;
+            end_of(&concord, other.key.as_bytes(), line.revision)
+                .await
+                .map_err(Error::after_write)?;
         }
     }
 }
