@@ -94,7 +94,7 @@ impl Sequence {
         let last = u64::try_from(done.value).unwrap_or_default();
         if last < u64::from(count) {
             let message = "the key of the sequence contains a number that is not valid for a sequence";
-            return Err(Error::new(crate::error::ErrorKind::InvalidValue, message));
+            return Err(Error::new(crate::error::ErrorKind::InvalidValue, message).after_write());
         }
         Ok(Block {
             first: last - u64::from(count) + 1,

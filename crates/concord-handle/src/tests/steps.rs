@@ -57,3 +57,18 @@ async fn a_semaphore_that_has_stored_its_number_of_permits_reports_a_write() {
     }
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_sequence_that_has_raised_a_negative_number_reports_a_write() {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    let ids = db.sequence("ids");
+    ids.next().await.unwrap();
+    let key = db.scan().await.unwrap().records.remove(0).key;
+    db.increment(key.to_string(), -10).await.unwrap();
+    let error = ids.next().await.unwrap_err();
+    assert_eq!(
+        (error.kind(), error.may_have_written()),
+        (ErrorKind::InvalidValue, true)
+    );
+    db.shutdown().await.unwrap();
+}
