@@ -77,7 +77,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         let (changed, cause) = (done.changed, error.message());
         let message =
             format!("the migration has changed {changed} rows, and its next step has failed: {cause}");
-        Err(error.with_message(message).with("changed", changed))
+        let error = error.with_message(message).with("changed", changed);
+        Err(if changed > 0 { error.after_write() } else { error })
     }
 
     async fn migrate_pages<K: Id>(

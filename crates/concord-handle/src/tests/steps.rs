@@ -1,7 +1,10 @@
 //! An operation with several steps reports a definite refusal only if it has changed nothing.
 
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
 use crate::jobs::hosted::{HostedOptions, HostedWorker};
-use crate::{Concord, Config, ErrorKind};
+use crate::{Concord, Config, Doc, ErrorKind};
 
 /// Returns a store with the tenant `acme`, and a handle of that tenant.
 async fn open_with_tenant() -> (Concord, Concord) {
@@ -70,5 +73,31 @@ async fn a_sequence_that_has_raised_a_negative_number_reports_a_write() {
         (error.kind(), error.may_have_written()),
         (ErrorKind::InvalidValue, true)
     );
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_migration_that_has_changed_rows_reports_a_write() {
+    #[derive(Serialize, Deserialize)]
+    struct Item {
+        size: u32,
+    }
+
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    // These rows fill the first batch.
+    for id in 0..100 {
+        db.put(format!("item:{id:03}"), Doc(json!({"size": 1})))
+            .await
+            .unwrap();
+    }
+    db.put("item:last", Doc(json!({"size": "large"}))).await.unwrap();
+    let items = db.table::<Item>("item:");
+    for changed in [100, 0] {
+        let error = items.migrate(|_, item| item.size = 2).await.unwrap_err();
+        assert_eq!(
+            (error.number("changed"), error.may_have_written()),
+            (Some(changed), changed > 0)
+        );
+    }
     db.shutdown().await.unwrap();
 }
