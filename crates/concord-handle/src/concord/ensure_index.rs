@@ -118,6 +118,13 @@ impl<'a> EnsureIndex<'a> {
     }
 
     async fn run(self) -> Result<IndexStatus, Error> {
+        let mut has_built = false;
+        let ensured = self.ensure(&mut has_built).await;
+        ensured.map_err(|error| if has_built { error.after_write() } else { error })
+    }
+
+    /// Sets `has_built` when it has created the index, or has begun to build it again.
+    async fn ensure(self, has_built: &mut bool) -> Result<IndexStatus, Error> {
         let Command::CreateIndex { definition, .. } = self.create(self.json).kind.command()? else {
             unreachable!("the builder of an index creates an index");
         };
@@ -132,17 +139,17 @@ impl<'a> EnsureIndex<'a> {
             .any(|extractor| matches!(extractor, Extractor::Expression(found) if found.reads_whole_value()));
         let with_json = (!reads_text).then(|| IndexDefinition::clone(&definition).reading_json());
         let mut adds_json = self.prefers_json && with_json.as_ref().is_some_and(|json| *json != *definition);
-        let (began, mut has_built) = (Instant::now(), false);
+        let began = Instant::now();
         loop {
             // The read comes first, so that an existing index costs no write. After a build has begun, an eventual read
             // could still show the failure of the previous one.
             let read = self.concord.index(&self.name);
-            let found = match if has_built { read.strong() } else { read }.await {
+            let found = match if *has_built { read.strong() } else { read }.await {
                 Ok(found) => found.data,
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
                 Err(_) => {
                     match self.create(self.json || adds_json).await {
-                        Ok(_) => has_built = true,
+                        Ok(_) => *has_built = true,
                         // The cluster does not have machine version 4 yet.
                         Err(error) if adds_json && error.kind() == ErrorKind::Unsupported => {
                             adds_json = false
@@ -157,9 +164,9 @@ impl<'a> EnsureIndex<'a> {
             check(&found, &definition, with_json.as_ref())?;
             match found.failure() {
                 // The records may have been corrected since.
-                Some(_) if !has_built => {
+                Some(_) if !*has_built => {
                     self.concord.reindex(&self.name).await?;
-                    has_built = true;
+                    *has_built = true;
                 }
                 Some(failure) => return Err(failure),
                 None if found.progress == IndexProgress::Ready => {
