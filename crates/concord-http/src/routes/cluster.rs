@@ -157,7 +157,8 @@ pub(crate) async fn transfer(
     let leader = match body.to {
         Some(chosen) => Some(chosen),
         None => {
-            let members = app.concord.members().await?;
+            // The transfer is done, so a failed read is no refusal.
+            let members = app.concord.members().await.unwrap_or_default();
             members
                 .iter()
                 .find(|member| member.leader)
