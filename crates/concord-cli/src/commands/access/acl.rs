@@ -70,7 +70,10 @@ pub(crate) async fn acls(
                 out.flush()?;
                 note(&effect);
             }
-            note_unallowed(&RoleBody::new(&db.role(role).await?), given.names());
+            // The ACL is set, so a failed read only omits the note.
+            if let Ok(role) = db.role(role).await {
+                note_unallowed(&RoleBody::new(&role), given.names());
+            }
             Ok(())
         }
         AclCommand::List { role: None, .. } => list_all(db, out).await,
