@@ -270,22 +270,41 @@ async fn each(
     queue: &Queue<()>,
     args: &DeadJobsArgs,
     change: impl AsyncFn(&Queue<()>, &str) -> Result<(), Error>,
-) -> Result<u64, Error> {
+) -> Result<u64, CliError> {
     if let Some(id) = args.id.as_ref().filter(|_| !args.all) {
-        return change(queue, id).await.map(|()| 1);
+        change(queue, id).await?;
+        return Ok(1);
     }
     let (mut after, mut count) = (None, 0);
     loop {
-        let page = queue.dead_jobs(after.as_deref()).await?;
+        let page = queue.dead_jobs(after.as_deref()).await;
+        let page = page.map_err(|error| interrupted(error, count))?;
+        let mut failure: Option<Error> = None;
         for changed in futures::future::join_all(page.jobs.iter().map(|job| change(queue, &job.id))).await {
             match changed {
                 Ok(()) => count += 1,
                 // Another client was faster.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
+                // An unknown outcome has priority over a refusal.
+                Err(error) => failure = failure.filter(Error::may_have_written).or(Some(error)),
             }
+        }
+        if let Some(error) = failure {
+            return Err(interrupted(error, count));
         }
         let Some(next) = page.next else { return Ok(count) };
         after = Some(next);
+    }
+}
+
+/// Adds to an error how many jobs are changed already.
+fn interrupted(error: Error, count: u64) -> CliError {
+    if count == 0 {
+        return error.into();
+    }
+    let jobs = concord_core::plural::counted(count, "job");
+    CliError::Stopped {
+        error: Box::new(error.into()),
+        hint: format!("changed {jobs}; run the command again for the rest"),
     }
 }
