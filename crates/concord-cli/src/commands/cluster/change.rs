@@ -112,11 +112,22 @@ pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<
     }
     // Standbys go first, so that only members that stay get a vote. The leader goes last, so that leadership moves once.
     leaving.sort_by_key(|member| (member.voter, member.leader));
-    for member in &leaving {
+    for (removed, member) in leaving.iter().enumerate() {
+        let request = Request::delete(format!("{MEMBERS}/{}", member.node_id));
         session
             .client
-            .send(&Request::delete(format!("{MEMBERS}/{}", member.node_id)))
-            .await?;
+            .send(&request)
+            .await
+            .map_err(|error| match removed {
+                0 => CliError::from(error),
+                _ => CliError::Stopped {
+                    error: Box::new(error.into()),
+                    hint: format!(
+                        "removed {}; run the command again for the rest",
+                        counted(removed, "member")
+                    ),
+                },
+            })?;
         if !session.out.is_json() {
             session.out.line(format!(
                 "node {} at {} was removed from the cluster",

@@ -67,7 +67,10 @@ pub(crate) async fn run(
             format!("{what}, revision {revision}"),
         );
     };
-    let index = filled(db, name).await?;
+    let index = filled(db, name).await.map_err(|error| CliError::Stopped {
+        error: Box::new(error.into()),
+        hint: format!("only the wait has failed, and the build continues: see `concord index show {name}`"),
+    })?;
     let outcome = check_filled(name, &index);
     show(out, index)?;
     outcome
