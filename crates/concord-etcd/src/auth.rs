@@ -461,10 +461,11 @@ async fn add_role(concord: &Concord, name: &str) -> Result<(), Status> {
     let Err(error) = concord.create_role(name, permissions).await else {
         return Ok(());
     };
-    match concord.role(name).await {
-        Ok(_) => Err(EtcdError::RoleExists.into()),
-        Err(_) => Err(refused(&error)),
+    // After an unknown outcome, this request may have created the role.
+    if !error.may_have_written() && concord.role(name).await.is_ok() {
+        return Err(EtcdError::RoleExists.into());
     }
+    Err(refused(&error))
 }
 
 #[cfg(test)]
