@@ -186,9 +186,11 @@ impl Cluster for Members {
             return Err(change.reject(reason).await);
         }
         let id = if let Some(id) = add_waiting(concord, &roll, &addresses).await? {
-            self.record_added(concord, id)
-                .await
-                .map_err(|error| status(&error))?;
+            self.record_added(concord, id).await.map_err(|error| {
+                Status::failed_precondition(format!(
+                    "etcdserver: node {id} was added as a learner, but its member is not stored yet: {error}"
+                ))
+            })?;
             if !is_learner {
                 promote_soon(concord, id).await?;
             }
@@ -228,7 +230,12 @@ impl Cluster for Members {
         // A record that names a removed node does not count, and a later change deletes it.
         if entry.record.node.is_none() {
             let deleted = change.make(roll.delete(concord, &entry.record)).await;
-            deleted.map_err(|error| status(&error))?;
+            deleted.map_err(|error| match entry.seat {
+                Some(_) => Status::failed_precondition(format!(
+                    "etcdserver: the node of member {id:x} was removed, but the member may still be listed: {error}"
+                )),
+                None => status(&error),
+            })?;
         }
         let mut members = self.after_change(concord, &request).await;
         members.retain(|member| member.id != id);
