@@ -206,6 +206,28 @@ impl Concord {
         }
     }
 
+    /// Repeats a release for up to `timeout` while the rate of a tenant refuses it. Other clients wait for that release.
+    pub(crate) async fn within_rate<T, W>(timeout: Duration, release: impl Fn() -> W) -> Result<T, Error>
+    where
+        W: IntoFuture<Output = Result<T, Error>>,
+    {
+        let deadline = tokio::time::Instant::now() + timeout;
+        loop {
+            match release().await {
+                Err(error) if error.kind() == ErrorKind::RateLimited => {
+                    let pause = error
+                        .number("retry_after_ms")
+                        .map_or(RECIPE_RETRY_PAUSE, Duration::from_millis);
+                    if tokio::time::Instant::now() + pause >= deadline {
+                        return Err(error);
+                    }
+                    tokio::time::sleep(pause).await;
+                }
+                done => return done,
+            }
+        }
+    }
+
     /// Repeats a read while no node can answer. Unlike [`Concord::patiently`], it reports a limit that is reached.
     pub(crate) async fn through_outages<T, L>(&self, mut ask: impl FnMut() -> L) -> Result<T, Error>
     where

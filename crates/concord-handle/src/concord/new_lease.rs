@@ -136,7 +136,7 @@ impl Concord {
     /// Revokes a lease that was granted for a key which is no longer needed. If that fails, the lease expires.
     pub(crate) async fn abandon_lease(&self, lease: LeaseId) {
         let revoke = |concord: Self| async move { concord.lease_revoke(lease).await };
-        if let Err(error) = self.undoing(revoke).await {
+        if let Err(error) = Self::within_rate(self.request_timeout(), || self.undoing(revoke)).await {
             tracing::debug!(%error, lease = lease.get(), "cannot revoke the lease: it will expire");
         }
     }

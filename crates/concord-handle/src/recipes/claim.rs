@@ -137,7 +137,8 @@ impl OwnLease {
     pub(super) async fn revoke(&self) -> Result<(), Error> {
         // A renewal behind the revocation would report a lost lease.
         self.held.stop_renewals();
-        let revoked = self.concord.lease_revoke(self.id).await;
+        let revoke = || self.concord.lease_revoke(self.id);
+        let revoked = Concord::within_rate(self.concord.request_timeout(), revoke).await;
         // Not before: if this future is dropped early, the lease is revoked in the background.
         self.is_done.store(true, Ordering::Relaxed);
         revoked.map(|_| ())

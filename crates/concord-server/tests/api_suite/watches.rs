@@ -243,6 +243,10 @@ async fn compaction_ends_watches_that_are_behind_and_no_others() {
     for number in 0..10 {
         db.put("busy", number.to_string()).await.unwrap();
     }
+    // The node moves an idle watcher when it looks for the watchers of a change. That must happen before the compaction.
+    let mut last = db.watch().key("mark").await.unwrap();
+    let (woken, written) = tokio::join!(biased; last.next(), db.put("mark", "").into_future());
+    assert_eq!(woken.unwrap().unwrap().revision, written.unwrap().revision);
     let compacted = db.compact(db.revision()).await.unwrap();
     let error = behind.next().await.unwrap().unwrap_err();
     assert_eq!(

@@ -69,7 +69,7 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     if unchanged > 0 {
         let records = counted(unchanged, "record");
         session.out.hint(&format!(
-            "the store had {records} already, and has not changed that"
+            "no new revision for {records} that the store had already"
         ))?;
     }
     let mut line = format!("wrote {}", counted(written, "record"));

@@ -77,8 +77,14 @@ pub(super) async fn hold(
         signals,
     })
     .await;
-    // If this fails, the lease expires after its TTL.
-    held.guard.release().await.ok();
+    if let Err(error) = held.guard.release().await
+        && error.kind() != ErrorKind::LeaseNotFound
+        && outcome.is_ok()
+    {
+        note(&format!(
+            "cannot release {name} now, so it may stay held for its TTL: {error}"
+        ));
+    }
     outcome
 }
 

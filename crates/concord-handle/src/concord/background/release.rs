@@ -117,8 +117,10 @@ impl Concord {
     async fn revoke_all(&self, leases: &Leases) {
         drop(tokio::time::timeout(SHUTDOWN_RELEASE_TIMEOUT, leases.working.closed()).await);
         let owners = leases.owners.lock().clone();
-        let revocations = stream::iter(owners)
-            .map(|(id, owner)| async move { owner.lease_revoke(id).timeout(SHUTDOWN_RELEASE_TIMEOUT).await });
+        let revocations = stream::iter(owners).map(|(id, owner)| async move {
+            let revoke = || owner.lease_revoke(id).timeout(SHUTDOWN_RELEASE_TIMEOUT);
+            Self::within_rate(SHUTDOWN_RELEASE_TIMEOUT, revoke).await
+        });
         let mut revocations = revocations.buffer_unordered(SHUTDOWN_RELEASES_MAX);
         while let Some(revoked) = revocations.next().await {
             if let Err(error) = revoked

@@ -264,6 +264,23 @@ async fn a_busy_tenant_keeps_its_locks_but_cannot_flood_the_log_with_renewals() 
 }
 
 #[tokio::test]
+async fn a_guard_is_released_although_its_tenant_has_spent_its_rate() {
+    let cluster = Cluster::start(1).await;
+    let db = cluster.node(0);
+    db.tenants().create("acme").max_ops_per_sec(10).await.unwrap();
+    let acme = member(db, "acme").await;
+    let guard = acme.lock("acme#a").ttl(LONG).acquire().await.unwrap();
+    db.tenants().update("acme").max_ops_per_sec(2).await.unwrap();
+    until("the rate is spent", async || {
+        acme.put("acme:k", "v").await.is_err()
+    })
+    .await;
+    guard.release().await.unwrap();
+    assert!(db.lock("acme#a").line().await.unwrap().is_empty());
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn the_leases_of_a_deleted_tenant_do_not_count_for_a_new_one() {
     let cluster = Cluster::start(1).await;
     let db = cluster.node(0);

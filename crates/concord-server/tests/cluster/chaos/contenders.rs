@@ -22,16 +22,20 @@ use tempfile::NamedTempFile;
 use tokio::task::JoinHandle;
 
 use super::clients::Shared;
-use crate::process::{client, concord};
+use crate::process::{client, concord, eventually};
 
 const NAME: &str = "chaos";
 const PATH: &str = "/api/v1/locks/chaos";
 const TTL: Duration = Duration::from_secs(4);
-const WAIT: Duration = Duration::from_secs(1);
+const WAIT: Duration = Duration::from_secs(3);
 /// How long a holder keeps the lock, and how long a client pauses between its attempts.
 const HOLD: Duration = Duration::from_millis(30);
 const JOB: &str =
     r#"for pause in 0.03 0; do echo "$CONCORD_LOCK_KEY $CONCORD_LOCK_TOKEN" >> "$0"; sleep $pause; done"#;
+
+const BY_HTTP: &str = "lock held over HTTP";
+const BY_HANDLE: &str = "lock held by a remote handle";
+const BY_COMMAND: &str = "lock held by a command";
 
 /// What the contenders of a run share.
 pub(super) struct Contenders {
@@ -64,6 +68,15 @@ impl Contenders {
         let contenders = Arc::clone(self);
         tasks.push(tokio::spawn(contenders.run_commands()));
         tasks
+    }
+
+    /// Waits until each interface has held the lock, and a request was refused. Faults may have prevented that so far.
+    pub(super) async fn wait_for_all(&self) {
+        eventually("each interface has held the lock", async || {
+            let have_held = [BY_HTTP, BY_HANDLE, BY_COMMAND].map(|kind| self.shared.tally.of(kind) > 0);
+            (have_held == [true; 3] && !self.experience.lock().refusals.is_empty()).then_some(())
+        })
+        .await;
     }
 
     /// Checks that the lock had one holder at a time, and that no refusal has left a key.
@@ -121,15 +134,15 @@ impl Contenders {
             let lease = &granted["id"];
             let owner = format!("lease {lease} does not wait");
             let waiting = json!({"lease": lease, "wait": format!("{}ms", WAIT.as_millis())});
-            let (waited, tried) = tokio::join!(
-                send(Request::post(PATH).json(&waiting)),
+            let (tried, waited) = tokio::join!(
                 send(Request::post(PATH).json(&json!({"lease": lease, "owner": owner}))),
+                send(Request::post(PATH).json(&waiting)),
             );
             if let Err(error) = &tried {
                 self.record_refusal(owner, error);
             }
             if let Ok(held) = tried.or(waited) {
-                self.shared.tally.count("lock held over HTTP");
+                self.shared.tally.count(BY_HTTP);
                 let (key, token) = (held["key"].as_str().unwrap(), held["token"].as_u64().unwrap());
                 self.hold(key, token, || sent_at.elapsed() < TTL / 2).await;
             }
@@ -157,7 +170,7 @@ impl Contenders {
         while !self.is_stopped() {
             pause().await;
             if let Ok(Some(guard)) = lock.acquire_within(WAIT).await {
-                self.shared.tally.count("lock held by a remote handle");
+                self.shared.tally.count(BY_HANDLE);
                 self.hold(&guard.key().to_string(), guard.token().get(), || guard.is_held())
                     .await;
                 drop(guard.release().await);
@@ -177,7 +190,7 @@ impl Contenders {
                 .arg(self.holders.path());
             let output = tokio::task::spawn_blocking(move || command.output()).await;
             if output.unwrap().unwrap().status.success() {
-                self.shared.tally.count("lock held by a command");
+                self.shared.tally.count(BY_COMMAND);
             }
         }
     }

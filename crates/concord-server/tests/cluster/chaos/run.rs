@@ -129,6 +129,7 @@ impl Run {
         let silence = self.shared.longest_silence();
         // tidy-allow(sleep): the clients use the cluster for a while without faults.
         tokio::time::sleep(CALM).await;
+        self.contenders.wait_for_all().await;
         self.shared.stopped.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {
             client.await.unwrap();
