@@ -211,14 +211,14 @@ impl Concord {
     where
         W: IntoFuture<Output = Result<T, Error>>,
     {
-        let deadline = tokio::time::Instant::now() + timeout;
+        let deadline = Instant::now() + timeout;
         loop {
             match release().await {
                 Err(error) if error.kind() == ErrorKind::RateLimited => {
                     let pause = error
                         .number("retry_after_ms")
                         .map_or(RECIPE_RETRY_PAUSE, Duration::from_millis);
-                    if tokio::time::Instant::now() + pause >= deadline {
+                    if pause >= deadline.saturating_duration_since(Instant::now()) {
                         return Err(error);
                     }
                     tokio::time::sleep(pause).await;
