@@ -1,9 +1,13 @@
 //! Settings that affect apply. They are replicated state, not the configuration of a node: replicas with
 //! different limits would diverge.
 
+mod disks;
 mod limit;
 
 pub use self::limit::LimitChange;
+#[doc(hidden)]
+pub use self::disks::DiskReport;
+pub(crate) use self::disks::Disks;
 pub(crate) use self::limit::{BeforeFall, StoreLimit};
 use crate::ids::Millis;
 use crate::limits;

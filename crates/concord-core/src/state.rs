@@ -113,6 +113,8 @@ pub(crate) struct State {
     pub(crate) staged: Option<Arc<Staged>>,
     /// Not replicated: compacted changes that a reader on this node still needs.
     pub(crate) held: Arc<held::Held>,
+    /// Not replicated: the size of all values that this node has copied to free pages. Older views keep the originals.
+    pub(crate) repacked_bytes: u64,
 }
 
 /// A point of replicated time with the revision that was current then.
@@ -180,6 +182,7 @@ impl State {
             restores: Arc::default(),
             staged: None,
             held: Arc::default(),
+            repacked_bytes: 0,
         }
     }
 

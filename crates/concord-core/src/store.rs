@@ -25,6 +25,7 @@ mod leases;
 mod mutate;
 mod namespaces;
 mod policy;
+mod repack;
 mod restore;
 mod sessions;
 pub(crate) mod size;
@@ -63,6 +64,7 @@ pub(crate) use index::derive_entries;
 use index::index_entries;
 pub(crate) use kv::stored_number;
 use mutate::Scratch;
+use repack::Repacker;
 pub(crate) use restore::Staging;
 pub(crate) use restore::holders::is_holder;
 pub use restore::import::{Import, InvalidChange};
@@ -88,6 +90,7 @@ pub struct Store {
     /// The number of changes made by the current batch.
     batch_changes: usize,
     scratch: Scratch,
+    repacker: Repacker,
     /// When the leader proposed the current entry. During a mass expiry the clock is behind it.
     proposed_at: Timestamp,
     /// The principal of the current request; [`Caller::NOBODY`] between requests.
@@ -115,6 +118,7 @@ impl Store {
             next_order: 0,
             batch_changes: 0,
             scratch: Scratch::default(),
+            repacker: Repacker::default(),
             proposed_at: Timestamp::new(0),
             caller: Caller::NOBODY,
             staging: None,
@@ -226,6 +230,11 @@ impl Store {
             return Ok(Reply::Configured {
                 revision: self.state.revision,
             });
+        }
+        if self.state.version.version >= MachineVersion::TENTH
+            && let Some(report) = limit::decode_disk(request).map_err(CommandError::from)?
+        {
+            return self.record_disk(report);
         }
         self.perhaps_raised(request, version, code)
     }
@@ -419,6 +428,7 @@ impl Machine for Store {
         }
         if proceed(self, self.state.revision) {
             self.compact_some();
+            self.repack_some();
         }
         self.flush_usage();
         self.state.session_usage = self.sessions.usage();

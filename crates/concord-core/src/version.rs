@@ -50,7 +50,7 @@ impl MachineVersion {
     pub const EIGHTH: Self = Self(8);
     /// The first version in which a new token, role or tenant rejects no request that was authorized before.
     pub const NINTH: Self = Self(9);
-    /// The first version in which a timely renewal does not count against the rate of a tenant.
+    /// The first version in which a timely renewal does not count against the rate of a tenant, and voters report full disks.
     pub const TENTH: Self = Self(10);
 
     /// Wraps a number.
@@ -177,7 +177,7 @@ pub const SUPPORTED: &[Features] = &[
     Features {
         version: MachineVersion::TENTH,
         release: Release::new(0, 10, 0),
-        what: "timely renewals do not count against the rate of a tenant",
+        what: "timely renewals do not count against the rate of a tenant, and full disks count by a majority",
     },
 ];
 

@@ -79,6 +79,8 @@ const KEEP_LIFETIME: u8 = 77;
 const SET_MEMBERSHIP_RECORD: u8 = 78;
 const UNDO: u8 = 80;
 const EXTENDED: u8 = 81;
+const REPORT_DISK: u8 = 82;
+const REPORT_COMPACTION: u8 = 83;
 
 /// Returns the machine version that introduced a kind of request, if this program supports it. This version
 /// is the first byte of such a request. If a kind gets more fields later, the requests with these fields get
@@ -98,6 +100,7 @@ const fn since(code: u8) -> Option<MachineVersion> {
         CONFIGURE_LIMIT..=KEEP_LIFETIME | UNDO => Some(MachineVersion::FOURTH),
         SET_MEMBERSHIP_RECORD => Some(MachineVersion::FIFTH),
         EXTENDED => Some(MachineVersion::SIXTH),
+        REPORT_DISK | REPORT_COMPACTION => Some(MachineVersion::TENTH),
         _ => None,
     }
 }

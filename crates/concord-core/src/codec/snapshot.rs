@@ -417,6 +417,9 @@ fn head(state: &State, out: &mut Vec<u8>) {
         writer::bytes(&state.membership_record, out);
         PastRestore::encode_all(&state.restores, out);
     }
+    if state.version.version >= MachineVersion::TENTH {
+        state.limit.disks.encode(out);
+    }
 }
 
 /// Appends the number of items in each section.

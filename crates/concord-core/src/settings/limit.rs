@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::Disks;
 use crate::codec::command::limit;
 use crate::codec::reader::Reader;
 use crate::codec::{DecodeError, writer};
@@ -45,6 +46,7 @@ pub(crate) struct StoreLimit {
     /// Derived: the limit in force.
     pub(crate) bytes: Option<u64>,
     pub(crate) before_fall: BeforeFall,
+    pub(crate) disks: Disks,
 }
 
 /// What the store held when its default limit last fell. No operator has asked for that, so the history keeps this

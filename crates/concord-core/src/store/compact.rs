@@ -27,6 +27,20 @@ use crate::view::rewind::{self, Position, Row};
 const CHANGES_KEPT_MAX: u32 = 512;
 
 impl State {
+    /// Returns whether the oldest change, which is at `place`, stays while the history is within its bytes.
+    pub(crate) fn keeps_change(&self, place: Place) -> bool {
+        if place.revision != self.compact_revision {
+            return place.revision > self.compact_revision;
+        }
+        let beyond = Place {
+            order: CHANGES_KEPT_MAX,
+            ..place
+        };
+        self.version.version >= MachineVersion::FOURTH
+            && place.order == 0
+            && self.changes.get(beyond).is_none()
+    }
+
     /// Returns whether the version that the change at `place` replaced must still be stored.
     pub(crate) fn keeps_replaced(&self, place: Place) -> bool {
         place.revision > self.compact_revision || self.version.version < MachineVersion::FOURTH
@@ -202,7 +216,7 @@ impl Store {
             let revision = place.revision;
             let drops_next = mutant!("compaction-drops-the-next-delete")
                 && (revision == self.state.compact_revision || self.is_next_a_delete());
-            let is_kept = self.is_kept(place) && !drops_next;
+            let is_kept = self.state.keeps_change(place) && !drops_next;
             if is_kept {
                 if !self.is_history_too_large() {
                     break;
@@ -218,21 +232,6 @@ impl Store {
         self.free_replaced();
     }
 
-    /// Returns whether the oldest change, which is at `place`, stays while the history is within its bytes.
-    fn is_kept(&self, place: Place) -> bool {
-        let state = &self.state;
-        if place.revision != state.compact_revision {
-            return place.revision > state.compact_revision;
-        }
-        let beyond = Place {
-            order: CHANGES_KEPT_MAX,
-            ..place
-        };
-        state.version.version >= MachineVersion::FOURTH
-            && place.order == 0
-            && state.changes.get(beyond).is_none()
-    }
-
     /// Frees the large versions that the kept changes of the compaction revision have replaced.
     fn free_replaced(&mut self) {
         while let Some((key, _)) = self.state.replaced.first() {
@@ -243,18 +242,19 @@ impl Store {
                     .state
                     .changes
                     .first()
-                    .is_some_and(|(oldest, _)| self.is_kept(oldest));
+                    .is_some_and(|(oldest, _)| self.state.keeps_change(oldest));
             let Some((key, version)) = is_unused.then(|| self.state.replaced.pop_first()).flatten() else {
                 return;
             };
             self.shrink_history(key.len() + version.len());
+            self.repacker.note_freed(version.len());
         }
     }
 
     /// Returns whether there is history left to remove.
     pub(super) fn is_compaction_behind(&self) -> bool {
         let oldest = self.state.changes.first();
-        oldest.is_some_and(|(place, _)| !self.is_kept(place) || self.is_history_too_large())
+        oldest.is_some_and(|(place, _)| !self.state.keeps_change(place) || self.is_history_too_large())
     }
 
     /// Returns whether the oldest change is a delete directly after the compaction revision.
@@ -272,6 +272,7 @@ impl Store {
             && let Some(version) = self.state.replaced.remove(&key)
         {
             freed += key.len() + version.len();
+            self.repacker.note_freed(version.len());
         }
         self.shrink_history(freed);
         if let Some(removed) = oldest

@@ -1,4 +1,4 @@
-//! The only function that changes a record. It alone writes the live tree, and it keeps the change log,
+//! The only function that changes a record. It alone changes the content of the live tree, and it keeps the change log,
 //! tombstones, expiry queue, usage and indexes consistent with it (D-DATA-1).
 
 use alloc::vec::Vec;
@@ -144,6 +144,7 @@ impl Store {
                     Some(behind) => self.overwrite(place, key, header, value, behind),
                     None => self.create(place, key, header, value),
                 }
+                self.repacker.note_added(self.scratch.cell.len());
                 let replaced = behind.map(|behind| &behind.outline);
                 self.follow_up(key, Some(&Outline::of(header, value)), replaced);
             }

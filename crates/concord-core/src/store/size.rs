@@ -27,7 +27,7 @@ use crate::record::RecordRef;
 use crate::record::cell::Header;
 use crate::reply::{InvalidRequestReason, Quota, Rejection, Reply};
 use crate::restore::{RestoreId, RestoreStep};
-use crate::settings::{BeforeFall, LimitChange, StoreLimit};
+use crate::settings::{BeforeFall, DiskReport, LimitChange, StoreLimit};
 use crate::state::State;
 use crate::version::MachineVersion;
 
@@ -175,6 +175,16 @@ impl Store {
             };
         }
         self.state.limit = Arc::new(changed);
+        Ok(Reply::Configured {
+            revision: self.state.revision,
+        })
+    }
+
+    pub(super) fn record_disk(&mut self, report: DiskReport) -> Result<Reply, Rejection> {
+        if !Arc::make_mut(&mut self.state.limit).disks.record(report, self.state.now) {
+            let reason = InvalidRequestReason::SettingOutOfRange;
+            return Err(Rejection::InvalidRequest { reason });
+        }
         Ok(Reply::Configured {
             revision: self.state.revision,
         })

@@ -21,6 +21,8 @@ pub struct OldViewCounter {
     /// The changes up to this revision are in `replaced_bytes`.
     counted: Revision,
     replaced_bytes: u64,
+    /// The same for the values that the store has copied.
+    repacked_bytes: u64,
 }
 
 impl OldViewCounter {
@@ -34,6 +36,7 @@ impl OldViewCounter {
             history_bytes: view.size().history_bytes,
             counted: view.revision(),
             replaced_bytes: 0,
+            repacked_bytes: view.state.repacked_bytes,
         }
     }
 
@@ -64,6 +67,9 @@ impl OldViewCounter {
             });
         }
         self.counted = self.counted.max(latest.revision());
+        let repacked_before = core::mem::replace(&mut self.repacked_bytes, latest.state.repacked_bytes);
+        let copied_bytes = self.repacked_bytes.saturating_sub(repacked_before);
+        self.add(copied_bytes.saturating_add(copied_bytes / 4));
         // A restore replaces the data without changes.
         let lost_bytes = self.whole_bytes.saturating_sub(latest.whole_bytes());
         lost_bytes.max(self.replaced_bytes + self.compacted_bytes(latest))

@@ -3,7 +3,7 @@
 use alloc::sync::Arc;
 
 use super::ReadView;
-use crate::ids::{NodeId, Revision};
+use crate::ids::{NodeId, Revision, Timestamp};
 use crate::state::State;
 use crate::store::size::{counted, margin};
 
@@ -68,6 +68,21 @@ impl ReadView {
             .map(|(node, bytes)| (*node, *bytes))
     }
 
+    /// Returns the voters that have reported a full disk: see [`crate::settings::DiskReport::Voter`].
+    #[doc(hidden)]
+    pub fn full_disks(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        let full = self.state.limit.disks.full.iter();
+        full.map(|(node, room_bytes)| (*node, *room_bytes))
+    }
+
+    /// Returns when the history was compacted because of full disks, if it still begins where that has left it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn compacted_for_disks_at(&self) -> Option<Timestamp> {
+        let (revision, at) = self.state.limit.disks.compaction?;
+        (revision == self.state.compact_revision).then_some(at)
+    }
+
     /// Returns the revision to compact, so that history takes no more than it would under a limit of `limit_bytes`.
     /// `None`: it does not, or an earlier compaction is still freeing memory. The result may free too little.
     #[doc(hidden)]
@@ -76,7 +91,20 @@ impl ReadView {
         let state = &self.state;
         let limit = state.with_room_before_fall(limit_bytes);
         let room = limit.saturating_sub(state.data_bytes()) + margin(limit);
-        let mut excess = state.counted_history_bytes().saturating_sub(room);
+        // Watchers may not have read the newest revision yet.
+        self.compaction_before(room, state.revision)
+    }
+
+    /// Does the same for a history of at most `history_bytes`. The result can be the newest revision.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn compaction_to(&self, history_bytes: u64) -> Option<Revision> {
+        self.compaction_before(history_bytes, self.state.revision.next())
+    }
+
+    fn compaction_before(&self, history_bytes: u64, kept: Revision) -> Option<Revision> {
+        let state = &self.state;
+        let mut excess = state.counted_history_bytes().saturating_sub(history_bytes);
         if excess == 0 || state.changes.first()?.0.revision < state.compact_revision {
             return None;
         }
@@ -86,8 +114,7 @@ impl ReadView {
             .ok()?
             .take(COMPACTION_VISITS_MAX)
         {
-            // Watchers may not have read the newest revision yet.
-            if excess == 0 || change.revision() == state.revision {
+            if excess == 0 || change.revision() == kept {
                 break;
             }
             let replaced = change
@@ -97,6 +124,14 @@ impl ReadView {
             last = Some(change.revision());
         }
         last
+    }
+
+    /// Returns whether a compaction is still freeing memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_compacting(&self) -> bool {
+        let oldest = self.state.changes.first();
+        oldest.is_some_and(|(place, _)| !self.state.keeps_change(place))
     }
 
     /// Returns a view with the position, the settings and the policy of this one, and nothing else.

@@ -27,7 +27,7 @@ use crate::namespace::{NamespaceCell, is_namespace};
 use crate::record::cell::{self, StoredCell};
 use crate::reply::Reply;
 use crate::restore::Staged;
-use crate::settings::{BeforeFall, Settings, StoreLimit};
+use crate::settings::{BeforeFall, Disks, Settings, StoreLimit};
 use crate::state::{Mark, State, change};
 use crate::store::{
     ExpiryQueue, IdempotencyTable, SessionHeader, SessionTable, Staging, Store, add_usage, check_write_id,
@@ -674,6 +674,9 @@ fn head(
         Arc::make_mut(&mut state.limit).before_fall = BeforeFall::decode(reader)?;
         state.membership_record = crate::codec::command::membership::read(reader)?;
         state.restores = Arc::new(crate::restore::PastRestore::decode_all(reader)?);
+    }
+    if state.version.version >= MachineVersion::TENTH {
+        Arc::make_mut(&mut state.limit).disks = Disks::decode(reader)?;
     }
     Ok(())
 }

@@ -6,6 +6,9 @@ use super::{LEAF_BYTES, Leaf, SLOTS, bit, page_capacity, shift};
 use crate::tree::INLINE_CELL_BYTES;
 use crate::tree::patches::{PATCHES, Patches, Seen};
 
+/// The largest cell of a patch. A leaf has room for only a few larger cells, so its patches would double its memory.
+const PATCH_BYTES_MAX: usize = if cfg!(test) { INLINE_CELL_BYTES / 4 * 3 } else { 160 };
+
 impl Leaf {
     /// Returns whether the leaf has patches, even if they are too new for the tree that asks.
     pub(in crate::tree) fn is_patched(&self) -> bool {
@@ -24,7 +27,7 @@ impl Leaf {
     #[inline]
     pub(in crate::tree) fn can_take(&self, slot: usize, cell: &[u8]) -> bool {
         let room = LEAF_BYTES.saturating_sub(self.page.len()) / (PATCHES + 1);
-        cell.len() <= INLINE_CELL_BYTES
+        cell.len() <= PATCH_BYTES_MAX
             && self.large(slot).is_none()
             && cell.len() <= self.in_page(slot).1.len() + room
     }
