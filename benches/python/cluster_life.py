@@ -8,6 +8,7 @@ import contextlib
 import http.client
 import json
 import os
+import random
 import secrets
 import signal
 import socket
@@ -15,7 +16,7 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -110,34 +111,56 @@ def cluster(program: str, count: int, variables: dict[str, str]) -> Iterator[lis
         yield nodes
 
 
-def write_all(node: Node, keys: int) -> None:
-    for first in range(0, keys, 500):
-        items = [{"key": f"key:{key:028}", "value": secrets.token_hex(200)} for key in range(first, first + 500)]
-        if node.fetch("POST", "/api/v1/kv/bulk", {"operations": items}) is None:
-            raise RuntimeError("a write has failed")
+def send(node: Node, method: str, path: str, body: object = None) -> None:
+    if node.fetch(method, path, body) is None:
+        raise RuntimeError(f"{method} {path} has failed")
 
 
-def memory_after_overwrite(program: str, restarts: bool) -> float:
-    keys = 300_000
-    with cluster(program, 1, {"CONCORD_LIMITS_MEMORY_BYTES": "512MiB"}) as [node]:
-        write_all(node, keys)
-        if node.fetch("POST", "/api/v1/cluster/snapshot") is None:
-            raise RuntimeError("the snapshot has failed")
-        if restarts:
-            node.kill()
-            node.start()
-            wait_until_ready([node])
-        write_all(node, keys)
-        # A snapshot under load keeps replaced values for a moment. This request waits for its end.
-        node.fetch("POST", "/api/v1/cluster/snapshot")
-        time.sleep(5)
-        return node.memory_mib()
+def write_all(node: Node, keys: Sequence[str], value_bytes: int) -> None:
+    for first in range(0, len(keys), 250):
+        items = [{"key": key, "value": secrets.token_urlsafe(value_bytes)[:value_bytes]} for key in keys[first:][:250]]
+        send(node, "POST", "/api/v1/kv/bulk", {"operations": items})
+
+
+def memory_without_history(node: Node) -> float:
+    send(node, "POST", "/api/v1/cluster/compact", {"revision": node.status()["revision"]})
+    time.sleep(2)
+    # A snapshot under load keeps replaced values for a moment. This request waits for its end.
+    send(node, "POST", "/api/v1/cluster/snapshot")
+    time.sleep(3)
+    return node.memory_mib()
 
 
 def memory(program: str) -> None:
-    plain = memory_after_overwrite(program, restarts=False)
-    restarted = memory_after_overwrite(program, restarts=True)
-    print(f"after an overwrite: {plain:.0f} MiB; with a restart {restarted:.0f} MiB, {restarted / plain:.2f} times")
+    order = random.Random(1)
+    keys = [f"key:{number:028}" for number in range(200_000)]
+    with cluster(program, 1, {"CONCORD_CLUSTER_KEEP_HISTORY": "1 revisions"}) as [node]:
+        write_all(node, order.sample(keys, len(keys)), 400)
+        memory_without_history(node)
+        node.kill()
+        node.start()
+        wait_until_ready([node])
+        before = node.memory_mib()
+        write_all(node, order.sample(keys, len(keys)), 400)
+        after = memory_without_history(node)
+    print(f"before a random overwrite: {before:.0f} MiB; after it {after:.0f} MiB, {after / before:.2f} times")
+
+
+def drift(program: str) -> None:
+    """Fills a node to 48 MiB with values of one size after another, and deletes nine in ten of each at random."""
+    order = random.Random(1)
+    kept_bytes = 0
+    with cluster(program, 1, {"CONCORD_LIMITS_MEMORY_BYTES": "256MiB"}) as [node]:
+        for value_bytes in (1_000, 1_500, 2_200, 3_300, 5_000, 7_500):
+            counted_bytes = value_bytes * 5 // 4 + 48
+            keys = [f"{value_bytes}:{number:08}" for number in range(((48 << 20) - kept_bytes) // counted_bytes)]
+            write_all(node, keys, value_bytes)
+            print(f"values of {value_bytes} bytes: {memory_without_history(node):.0f} MiB of 256")
+            deleted = order.sample(keys, len(keys) * 9 // 10)
+            for first in range(0, len(deleted), 250):
+                send(node, "POST", "/api/v1/kv/bulk/delete", {"keys": deleted[first:][:250]})
+            memory_without_history(node)
+            kept_bytes += (len(keys) - len(deleted)) * counted_bytes
 
 
 def replace_leader(nodes: list[Node], how: signal.Signals) -> float:
@@ -235,7 +258,14 @@ def failover(program: str) -> None:
             print(f"without writes after {how.name}: {statistics.median(pauses):.2f} s, at most {max(pauses):.2f} s")
 
 
-PARTS = {"memory": memory, "slow-syncs": slow_syncs, "writers": writers, "held-lock": held_lock, "failover": failover}
+PARTS = {
+    "memory": memory,
+    "drift": drift,
+    "slow-syncs": slow_syncs,
+    "writers": writers,
+    "held-lock": held_lock,
+    "failover": failover,
+}
 
 
 def main() -> None:

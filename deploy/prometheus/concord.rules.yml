@@ -191,7 +191,7 @@ groups:
           severity: critical
         annotations:
           summary: "the disk of {{ $labels.instance }} is full"
-          description: "The node rejects new data until there is space. Deletes, compaction and reads at `eventual` still work."
+          description: "The node falls behind. If most voters are full, the cluster rejects new data. Deletes and compaction still work."
           runbook: "docs/operations/runbook.md#concorddiskfull"
       - alert: ConcordDiskFillsUp
         expr: |-

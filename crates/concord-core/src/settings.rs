@@ -4,10 +4,10 @@
 mod disks;
 mod limit;
 
-pub use self::limit::LimitChange;
 #[doc(hidden)]
 pub use self::disks::DiskReport;
 pub(crate) use self::disks::Disks;
+pub use self::limit::LimitChange;
 pub(crate) use self::limit::{BeforeFall, StoreLimit};
 use crate::ids::Millis;
 use crate::limits;

@@ -3,6 +3,7 @@
 mod clock;
 mod compaction;
 mod cost;
+mod disks;
 mod extensions;
 mod filters;
 mod idempotency;
@@ -14,6 +15,7 @@ mod operations;
 mod policy;
 mod properties;
 mod quotas;
+mod repack;
 mod requests;
 mod restore;
 mod sessions;

@@ -4,10 +4,9 @@
 
 pub mod authorizer;
 pub mod compression;
-pub(crate) mod full_disk;
+pub(crate) mod disks;
 pub mod not_found;
 mod quota_errors;
 pub mod rates;
 pub mod service;
-pub(crate) mod short_disk;
 pub mod watch;

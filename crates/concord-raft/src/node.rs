@@ -30,6 +30,7 @@ mod record_lease;
 pub(crate) mod report;
 mod rollout;
 mod slow_syncs;
+mod small_disk;
 mod snapshots;
 mod stalled_disk;
 mod stored_addresses;
@@ -98,7 +99,6 @@ struct Inner<M: Machine> {
     /// Becomes true when proposals and reads must end.
     quit: watch::Sender<bool>,
     log: LogHandle,
-    disk_warning: disk_space::DiskWarning,
     lone_writes: lone_write::LoneWrites,
     lost_files: tokio::sync::Mutex<lost_files::LostFiles>,
     unread: Option<committed::Unread>,
@@ -207,7 +207,6 @@ impl<M: Machine> Node<M> {
                 server,
                 quit,
                 log: started.log,
-                disk_warning: disk_space::DiskWarning::default(),
                 lost_files,
                 unread: kept_bytes.map(committed::Unread::all),
                 clients: Mutex::new(clients),
@@ -382,11 +381,11 @@ impl<M: Machine> Node<M> {
         self.inner.server.reads.published()
     }
 
-    /// Returns whether the disk of this node has no room for another log segment.
+    /// Returns whether the disk of this node has no room for another log segment, or for a snapshot that it needs.
     ///
     /// Callers should then reject new data. The remaining space is needed for votes and for requests that free space.
     pub fn is_disk_full(&self) -> bool {
-        self.inner.log.is_full()
+        self.inner.engine.is_disk_full()
     }
 
     /// Returns a handle to the views that this node publishes.
@@ -647,7 +646,7 @@ impl<M: Machine> Inner<M> {
     }
 
     async fn end_raft(&self) {
-        self.log.abandon_lost();
+        self.log.abandon_waiting();
         let raft = self.engine.raft.clone();
         let ended = self.engine.tasks.scope(async move { raft.shutdown().await });
         if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {

@@ -115,6 +115,7 @@ pub(super) const TESTS: &[&str] = &[
     "a_transfer_on_slow_disks_takes_one_election",
     "log_that_keeps_nothing_in_memory_passes_openrafts_suite",
     // The simulator.
+    "full_disks::",
     "short_disk::",
     "a_cloned_writer_neither_spoils_the_archive_nor_passes_for_the_original",
     "the_archive_has_no_gap_after_crashes_changes_of_leader_and_outages",

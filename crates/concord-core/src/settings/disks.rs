@@ -60,7 +60,10 @@ impl Disks {
                 }
                 self.full.insert(node, bytes);
             }
-            DiskReport::Voter { node, room_bytes: None } => drop(self.full.remove(&node)),
+            DiskReport::Voter {
+                node,
+                room_bytes: None,
+            } => drop(self.full.remove(&node)),
             DiskReport::Compaction(revision) => self.compaction = Some((revision, now)),
         }
         true

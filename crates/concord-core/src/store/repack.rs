@@ -104,10 +104,13 @@ impl Store {
     fn repack(&mut self) {
         let turnover_bytes = core::mem::take(&mut self.repacker.turnover_bytes);
         let running = self.repacker.pass.take();
-        let Some(Pass { classes, next }) = running.or_else(|| self.repacker.begin(self.state.live.bytes())) else {
+        let Some(Pass { classes, next }) = running.or_else(|| self.repacker.begin(self.state.live.bytes()))
+        else {
             return;
         };
-        let mut left_bytes = turnover_bytes.saturating_mul(STEP_FACTOR).clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
+        let mut left_bytes = turnover_bytes
+            .saturating_mul(STEP_FACTOR)
+            .clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
         let mut cells = Vec::new();
         for (key, cell) in self.state.live.range((Bound::Included(&next), Bound::Unbounded)) {
             if left_bytes == 0 {
@@ -135,7 +138,10 @@ mod tests {
     #[test]
     fn each_doubling_has_four_classes() {
         let classes = [497, 624, 625, 1_008, 1_009, 131_056, 131_057].map(class_of);
-        assert_eq!(classes, [Some(0), Some(0), Some(1), Some(3), Some(4), Some(31), None]);
+        assert_eq!(
+            classes,
+            [Some(0), Some(0), Some(1), Some(3), Some(4), Some(31), None]
+        );
     }
 
     #[test]
@@ -152,7 +158,10 @@ mod tests {
         }
         assert!(repacker.begin(400_000).is_none());
         let classes = repacker.begin(300_000).unwrap().classes;
-        assert_eq!(classes, core::array::from_fn(|class| Some(class) == class_of(1_000)));
+        assert_eq!(
+            classes,
+            core::array::from_fn(|class| Some(class) == class_of(1_000))
+        );
         assert!(repacker.begin(0).is_none());
     }
 }

@@ -181,7 +181,10 @@ impl Store {
     }
 
     pub(super) fn record_disk(&mut self, report: DiskReport) -> Result<Reply, Rejection> {
-        if !Arc::make_mut(&mut self.state.limit).disks.record(report, self.state.now) {
+        if !Arc::make_mut(&mut self.state.limit)
+            .disks
+            .record(report, self.state.now)
+        {
             let reason = InvalidRequestReason::SettingOutOfRange;
             return Err(Rejection::InvalidRequest { reason });
         }

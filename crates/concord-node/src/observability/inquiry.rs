@@ -10,6 +10,7 @@
 pub mod audit;
 mod clock;
 mod comparison;
+mod disks;
 pub mod health;
 
 use std::time::Duration;
@@ -43,11 +44,14 @@ enum Question {
     Trials(health::Occasion),
     Clocks,
     SlowSyncs,
+    RequiresTokens,
+    Compaction,
+    Release(disks::SmallMember),
 }
 
 wire_enums! {
     Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery, 17 OtherClusters,
-        18 Choice, 25 Trials(occasion), 40 Clocks, 56 SlowSyncs }
+        18 Choice, 25 Trials(occasion), 40 Clocks, 56 SlowSyncs, 64 RequiresTokens, 65 Compaction, 66 Release(member) }
 }
 
 /// Lets a node answer the other members from now on, compare its state with theirs, and check their health.
@@ -58,6 +62,7 @@ pub(crate) fn serve(node: &LocalNode) {
         async move { answer(&node.ok_or("it is stopping")?, &question).await }.boxed()
     }));
     health::spawn(node);
+    disks::spawn(node);
     if node.running().peer_address().is_some() {
         comparison::spawn(node);
     }
@@ -73,6 +78,18 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
         Question::Trials(occasion) => Ok(health::trials(node, occasion).boxed().await.to_wire()),
         Question::Clocks => Ok(clock::clocks(node).to_wire()),
         Question::SlowSyncs => Ok(health::slow_syncs_ms(node).to_wire()),
+        Question::RequiresTokens => Ok(node.service().requires_tokens().to_wire()),
+        Question::Compaction => {
+            let service = node.service();
+            Ok(service
+                .disks()
+                .compact(service.node())
+                .boxed()
+                .await
+                .is_some()
+                .to_wire())
+        }
+        Question::Release(member) => Ok(disks::release(node, member).boxed().await.to_wire()),
         Question::StartComparison => Ok(comparison::start(node).await.to_wire()),
         Question::Checksum(index) => Ok(comparison::own(node, index).to_wire()),
     }

@@ -59,7 +59,7 @@ use crate::observability::telemetry::Telemetry;
 use crate::observability::trace::{self, Traces};
 use crate::requests::authorizer::{Authorizer, Caller, Identified};
 use crate::requests::compression::CompressionMode;
-use crate::requests::full_disk::Reserve;
+use crate::requests::disks::Disks;
 use crate::requests::rates::ReadRates;
 use crate::requests::watch::{self, Hub, WatchAccess, Watcher, WatcherStatus};
 use crate::surroundings::Surroundings;
@@ -106,7 +106,7 @@ pub struct Service {
     /// Locked while a change of the policy runs through this node.
     policy_changes: tokio::sync::Mutex<()>,
     removals: Removals,
-    reserve: Reserve,
+    disks: Arc<Disks>,
     slow: SlowLog,
     authorizer: Arc<Authorizer>,
     /// The first token, while this node may still have to create it.
@@ -138,8 +138,14 @@ impl Service {
         backups: BackupPlace,
         pending_root: Receiver<Option<TokenHash>>,
     ) -> Self {
+        let disks = Arc::new(Disks::new());
         if !node.only_reads() {
-            spawn_alone(size::report(node.clone(), budget.clone(), config));
+            spawn_alone(size::report(
+                node.clone(),
+                budget.clone(),
+                Arc::clone(&disks),
+                config,
+            ));
         }
         let views = node.views();
         let watches = Hub::new(
@@ -173,7 +179,7 @@ impl Service {
             backup_turn: Arc::default(),
             restore_turn: tokio::sync::Mutex::new(()),
             policy_changes: tokio::sync::Mutex::new(()),
-            reserve: Reserve::new(),
+            disks,
             slow: SlowLog::new(config.slow_request),
             rates: ReadRates::new(),
             tenants: TenantRequests::default(),
@@ -197,6 +203,11 @@ impl Service {
     /// Returns the budget for work whose memory grows with the data.
     pub const fn budget(&self) -> &Budget {
         &self.budget
+    }
+
+    /// Returns what this node knows about full disks.
+    pub(crate) const fn disks(&self) -> &Arc<Disks> {
+        &self.disks
     }
 
     /// Returns the log of slow requests.
@@ -559,6 +570,8 @@ impl Service {
         status
             .warnings
             .extend(size::warnings(seen.view(), self.budget.capacity()));
+        let now = self.backups.clock.now();
+        status.warnings.extend(self.disks.warnings(seen.view(), now));
         status.warnings.extend(self.audit.warning());
         let archive = self.backups.archive();
         status

@@ -144,6 +144,12 @@ impl VoteGate {
 }
 
 impl<M: Machine> Engine<M> {
+    /// Returns whether the disk has no space for the next segment, or had none for the last snapshot.
+    #[inline]
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.log.is_full() || self.snapshots.space_found_bytes().is_some()
+    }
+
     /// Returns openraft's current metrics.
     pub(crate) fn metrics(&self) -> RaftMetrics<TypeConfig<M>> {
         // Clone immediately: a held guard could block openraft.

@@ -99,7 +99,7 @@ fn check_departure(inputs: &Inputs, next: &NextStart) -> Result<(), BrokenRule> 
             place
         }
         NextStart::Follow { place, .. } => place,
-        NextStart::Epoch(_) | NextStart::Recover(_) | NextStart::Unchanged => {
+        NextStart::Epoch(_) | NextStart::Discard { .. } | NextStart::Recover(_) | NextStart::Unchanged => {
             return Err(BrokenRule("no survey leads to a recovery"));
         }
     };

@@ -27,6 +27,7 @@ impl<M: Machine> Formation<M> {
         };
         let has_writes = match next {
             NextStart::Withdraw(_) => !self.has_only_inherited_writes(),
+            NextStart::Discard { .. } => true,
             NextStart::Enter { .. }
             | NextStart::Follow { .. }
             | NextStart::Epoch(_)
@@ -61,6 +62,10 @@ impl<M: Machine> Formation<M> {
         let has_caught_up = self.engine.lifecycle.progress() > Progress::New;
         match next {
             NextStart::Unchanged => {}
+            NextStart::Discard { was_voter, addresses } => {
+                let discard = move || directory.discard(was_voter, addresses, &*entropy);
+                self.blocking.run(discard).await?;
+            }
             NextStart::Recover(choice) => self.prepare_recovery(directory, choice).await?,
             // I5: a write may have been in flight at the decision.
             NextStart::Withdraw(_) if has_writes => {}

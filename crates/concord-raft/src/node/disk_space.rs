@@ -4,42 +4,29 @@
 //! which requests it accepts on a full disk, and what it removes from the state.
 
 use std::path::Path;
-use std::time::Duration;
 
 use concord_core::machine::Machine;
-use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use super::{Inner, Node};
 use crate::blocking::Blocking;
 use crate::ports::{Disk, OpenMode};
 
-/// For how long after the disk became full a snapshot is expected to free space.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
-/// For how long the status shows a warning about the disk. The log does not repeat one that is still shown.
-const WARNING_LASTS: Duration = Duration::from_secs(600);
+/// What a snapshot has beside the counted state, at least.
+const UNCOUNTED_BYTES: u64 = 64 << 10;
 
-/// The last warning of the node's owner about the disk, with its time.
-#[derive(Debug, Default)]
-pub(super) struct DiskWarning(Mutex<Option<(Instant, String)>>);
-
-impl DiskWarning {
-    pub(super) fn current(&self) -> Option<String> {
-        let last = self.0.lock();
-        let (_, warning) = last.as_ref().filter(|(at, _)| at.elapsed() < WARNING_LASTS)?;
-        Some(warning.clone())
-    }
-}
-
-/// The disk of a node.
+/// What a full disk can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 #[non_exhaustive]
 pub struct DiskSpace {
-    /// The bytes that are free.
+    /// The space that is free, or about to be.
     pub free_bytes: u64,
-    /// The size of the log and of the snapshots, including unfinished files.
-    pub used_bytes: u64,
+    /// The free space, with that of the log and of the snapshots.
+    pub total_bytes: u64,
+    /// The size of the largest snapshot that can be written now, and after which the disk has space.
+    pub snapshot_bytes_max: u64,
+    /// By how much a snapshot of the present state may be too large. With 0, the next one gives the disk space.
+    pub excess_bytes: u64,
 }
 
 impl<M: Machine> Inner<M> {
@@ -65,7 +52,7 @@ impl<M: Machine> Inner<M> {
         let is_too_large = files_bytes > backlog.sizes().files_bytes_max(backlog.state_bytes());
         // No snapshot covers entries that are not applied. A full disk gets its snapshots anyway.
         let is_applied = self.log.last_index() <= Some(backlog.applied_index());
-        if !is_too_large || !is_applied || backlog.is_due() || self.log.is_full() {
+        if !is_too_large || !is_applied || backlog.is_due() || self.engine.is_disk_full() {
             return false;
         }
         let is_replacing = self.log.replace_large_segments();
@@ -83,35 +70,40 @@ impl<M: Machine> Node<M> {
         self.inner.log.files_bytes()
     }
 
-    /// Logs a warning about the disk, and shows it in the status for some minutes.
-    #[doc(hidden)]
-    pub fn warn_of_disk(&self, warning: String) {
-        if self.inner.disk_warning.current().is_none() {
-            tracing::warn!("{warning}");
-        }
-        *self.inner.disk_warning.0.lock() = Some((Instant::now(), warning));
-    }
-
     /// Measures the disk. Returns `None` if its free space is unknown.
     #[doc(hidden)]
     pub async fn disk_space(&self) -> Option<DiskSpace> {
         let directory = self.inner.formation.directory()?;
-        let (disk, folders) = (directory.shared_disk(), [directory.log(), directory.snapshots()]);
+        let (disk, folder, log) = (
+            directory.shared_disk(),
+            directory.snapshots(),
+            self.inner.log.clone(),
+        );
         drop(directory);
         let measure = move || {
             // A file that is removed meanwhile must count as used or as free.
-            let before = disk.free_bytes(folders.first()?)?;
-            let used_bytes = folders
-                .iter()
-                .map(|folder| folder_bytes(&*disk, folder))
-                .sum::<Option<u64>>()?;
-            let free_bytes = before.max(disk.free_bytes(folders.first()?)?);
-            Some(DiskSpace {
-                free_bytes,
-                used_bytes,
-            })
+            let before = disk.free_bytes(&folder)?;
+            let used_bytes = folder_bytes(&*disk, &folder)? + log.files_bytes();
+            Some(before.max(disk.free_bytes(&folder)?).saturating_add(used_bytes))
         };
-        Blocking::new(self.inner.config.host).run(measure).await
+        let measured_bytes = Blocking::new(self.inner.config.host).run(measure).await;
+        let (log, backlog) = (&self.inner.log, &self.inner.engine.backlog);
+        // All other files are unfinished, or are about to be removed.
+        let kept_bytes = backlog.snapshot_bytes() + log.uncovered_bytes(backlog.snapshot_index());
+        let measured_bytes = measured_bytes.map(|bytes| bytes.saturating_sub(kept_bytes));
+        let found_bytes = self.inner.engine.snapshots.space_found_bytes();
+        let free_bytes = measured_bytes.into_iter().chain(found_bytes).min()?;
+        let total_bytes = free_bytes.saturating_add(kept_bytes);
+        // After the snapshot, the disk must have space for the next one, the next segment and the reserve.
+        let log_bytes =
+            log.uncovered_bytes(backlog.applied_index()) + log.aim_bytes() + backlog.sizes().reserve_bytes();
+        let snapshot_bytes_max = free_bytes.min(total_bytes.saturating_sub(log_bytes) / 2);
+        Some(DiskSpace {
+            free_bytes,
+            total_bytes,
+            snapshot_bytes_max: snapshot_bytes_max.saturating_sub(UNCOUNTED_BYTES),
+            excess_bytes: backlog.next_snapshot_bytes().saturating_sub(snapshot_bytes_max),
+        })
     }
 
     /// Returns whether the log can store a request of this size. One that needs a segment of its own, for which the disk
@@ -126,15 +118,6 @@ impl<M: Machine> Node<M> {
     fn free_bytes(&self) -> Option<u64> {
         let directory = self.inner.formation.directory()?;
         directory.disk().free_bytes(&directory.log())
-    }
-
-    /// Returns whether the disk has only just become full, so that the snapshot that is being taken may free space.
-    #[doc(hidden)]
-    pub fn may_get_room(&self) -> bool {
-        let (since, engine) = (self.inner.log.full_since(), &self.inner.engine);
-        since.is_some_and(|since| since.elapsed() < ROOM_TIMEOUT)
-            && engine.backlog.obstacle().borrow().is_none()
-            && engine.stop.reason().is_none()
     }
 }
 

@@ -1,11 +1,9 @@
 //! Transfers leadership away from a node whose disk is full to another voter, which may have space.
 //!
-//! New data that arrives through other nodes still goes through the leader's log. The leader sees only the bytes of a
-//! request, so it can neither reject new data nor find room for it. Nodes do not know the free space of others. If
-//! all disks are full, leadership therefore rotates slowly.
+//! New data that arrives through other nodes still goes through the leader's log. This crate does not know
+//! which voters have space. If all disks are full, leadership therefore rotates slowly.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use concord_core::machine::Machine;
 
@@ -17,7 +15,7 @@ use crate::storage::log::LogHealth;
 /// How long a node keeps leadership that returns to it after a transfer. Counted in longest election timeouts.
 const KEPT: u32 = 20;
 /// The pause after a failed transfer, until another voter may be able to take over. Counted in the same way.
-const RETRY: u32 = 2;
+pub(super) const RETRY: u32 = 2;
 
 /// Runs until the node stops.
 pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
@@ -41,7 +39,8 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
                 if !goes_on { return }
             }
         }
-        let pause = transfer(&inner, "the disk is full").await;
+        let has_moved = transfer(&inner, "the disk is full").await;
+        let pause = inner.config.timing.election_max * if has_moved { KEPT } else { RETRY };
         tokio::select! {
             biased;
             _ = engine.stop.stopped() => return,
@@ -50,19 +49,18 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     }
 }
 
-/// Transfers leadership to any other voter. Returns the pause before another transfer.
-pub(super) async fn transfer<M: Machine>(inner: &Inner<M>, why: &str) -> Duration {
-    let pause = match inner.members.serve(MembershipChange::Transfer(None)).await {
+/// Transfers leadership to any other voter. Returns `false` if that has certainly failed.
+pub(super) async fn transfer<M: Machine>(inner: &Inner<M>, why: &str) -> bool {
+    match inner.members.serve(MembershipChange::Transfer(None)).await {
         Ok(()) => {
             tracing::warn!("{why}: transferred leadership to another voter");
-            KEPT
+            true
         }
-        Err(MembershipError::OutcomeUnknown { .. }) => KEPT,
+        Err(MembershipError::OutcomeUnknown { .. }) => true,
         // This also happens if there is no other voter.
         Err(error) => {
             tracing::debug!(%error, "{why}, but leadership was not transferred");
-            RETRY
+            false
         }
-    };
-    inner.config.timing.election_max * pause
+    }
 }

@@ -67,14 +67,14 @@ impl<M: Machine> Inner<M> {
             snapshot_index: index(metrics.snapshot),
             purged_index: index(metrics.purged),
             revision: M::revision_of(&published.view),
-            warnings: warnings(&metrics, &members, self.log.is_full()),
+            warnings: warnings(&metrics, &members, self.engine.is_disk_full()),
             members,
             voters_wanted: record.as_ref().and_then(|record| record.wanted),
             changing_members: metrics.membership_config.membership().get_joint_config().len() > 1,
             quorum_silent_ms: quorum_silent.filter(|_| role == Role::Leader).map(super::millis),
             withholds_votes: self.engine.votes.is_withheld(),
             receiving_snapshot: self.server.inbox.progress(),
-            disk_full: self.log.is_full(),
+            disk_full: self.engine.is_disk_full(),
             disk_stalled_ms,
             unready: None,
             quorum_lost: self.formation.has_lost_quorum(),
@@ -92,10 +92,10 @@ impl<M: Machine> Inner<M> {
             held_back_by: self.held_back_by(machine.version),
             stopped,
         };
-        status
-            .warnings
-            .extend(self.lost_log().or(disk_stalled_ms.map(stalled_disk::describe)));
-        status.warnings.extend(self.disk_warning.current());
+        status.warnings.extend(
+            self.lost_log()
+                .or(disk_stalled_ms.map(|ms| stalled_disk::describe(ms, status.disk_full))),
+        );
         status.warnings.extend(self.members.warnings(record.as_ref()));
         let of_others = self.warnings_of_other_clusters(&status);
         status.warnings.extend(of_others);
@@ -131,7 +131,7 @@ impl<M: Machine> Inner<M> {
         } else if let Some(reason) = self.engine.lifecycle.held() {
             reason
         } else if let Some(stalled_ms) = status.disk_stalled_ms {
-            stalled_disk::describe(stalled_ms)
+            stalled_disk::describe(stalled_ms, status.disk_full)
         } else if status.cluster_id.is_none() {
             let outside = "this node belongs to no cluster yet";
             let reason = self.formation.waits_for();
@@ -155,7 +155,7 @@ impl<M: Machine> Inner<M> {
         } else if !status.is_member() || status.applied_index.get() == 0 {
             "this node has received no data from its cluster yet".to_owned()
         } else if status.disk_full {
-            "the disk is full: this node rejects new data".to_owned()
+            "the disk is full: free space on it, or enlarge it".to_owned()
         } else if let Some(reason) = waiting_entries {
             reason
         } else if !self.is_fresh() {
@@ -325,7 +325,7 @@ fn warnings<M: Machine>(
 ) -> Vec<String> {
     let mut warnings: Vec<String> = members.iter().filter_map(silent).collect();
     if disk_full {
-        warnings.push("the disk is full: this node rejects new data".to_owned());
+        warnings.push("the disk is full: free space on it, or enlarge it".to_owned());
     }
     let voters = metrics.membership_config.voter_ids().count();
     warnings.extend(needless_voter(voters));

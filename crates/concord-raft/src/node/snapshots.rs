@@ -82,7 +82,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
             .await;
         inner.follow_state();
         let is_shrinking = inner.shrink_files();
-        let is_full = inner.log.is_full();
+        let is_full = engine.is_disk_full();
         let is_due = engine.backlog.is_due() || is_full && engine.backlog.bytes() > 0;
         let needs = inner.needs();
         review = began

@@ -50,11 +50,14 @@ impl<M: Machine> Inner<M> {
 }
 
 /// Describes a stalled disk for an operator.
-pub(super) fn describe(stalled_ms: u64) -> String {
-    format!(
-        "the disk of this node has not completed a write to the log for {} s: check the device of the data directory",
-        stalled_ms / 1_000
-    )
+pub(super) fn describe(stalled_ms: u64, is_full: bool) -> String {
+    let remedy = if is_full {
+        "the disk is full, so free space on it or enlarge it"
+    } else {
+        "check the device of the data directory"
+    };
+    let stalled_s = stalled_ms / 1_000;
+    format!("the disk of this node has not completed a write to the log for {stalled_s} s: {remedy}")
 }
 
 /// Runs until the node stops.
@@ -71,8 +74,12 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         let Some(why) = watch(&inner).await else {
             continue;
         };
-        let pause = full_disk::transfer(&inner, why).await;
-        inner.pause(pause).await;
+        // A node that leads again is compared again, so it needs no pause after a transfer.
+        if !full_disk::transfer(&inner, why).await {
+            inner
+                .pause(inner.config.timing.election_max * full_disk::RETRY)
+                .await;
+        }
     }
 }
 

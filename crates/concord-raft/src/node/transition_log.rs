@@ -100,6 +100,7 @@ enum Line {
     },
     DiskStalled {
         stalled_ms: u64,
+        is_full: bool,
     },
     DiskBack {
         stalled: Duration,
@@ -145,7 +146,10 @@ impl TransitionLog {
             (Some(stalled_ms), None) => {
                 let since = now.checked_sub(Duration::from_millis(stalled_ms));
                 self.disk_stalled = since.or(Some(now));
-                Some(Line::DiskStalled { stalled_ms })
+                Some(Line::DiskStalled {
+                    stalled_ms,
+                    is_full: status.disk_full,
+                })
             }
             (None, Some(since)) => {
                 self.disk_stalled = None;
@@ -353,8 +357,8 @@ impl fmt::Display for Line {
             Self::Voter { member } => write!(f, "node {member} is now a voter"),
             Self::Learner { member } => write!(f, "node {member} is now a learner"),
             Self::Removed { member } => write!(f, "node {member} was removed from the cluster"),
-            Self::DiskStalled { stalled_ms } => {
-                let reason = stalled_disk::describe(*stalled_ms);
+            Self::DiskStalled { stalled_ms, is_full } => {
+                let reason = stalled_disk::describe(*stalled_ms, *is_full);
                 write!(f, "this node is not ready: {reason}")
             }
             Self::DiskBack { stalled } => {

@@ -35,6 +35,12 @@ pub(crate) enum NextStart {
     GiveUp(Place),
     /// The same, because a later choice has replaced the attempt that has made its cluster. That must have no writes of its own.
     Withdraw(Place),
+    /// The same member without data, because its files have filled its disk. The leader has made it a learner.
+    Discard {
+        was_voter: bool,
+        /// The other members.
+        addresses: Vec<String>,
+    },
     /// The only member of a recovered cluster.
     Recover(Option<Choice>),
     /// The same member, with other settings.

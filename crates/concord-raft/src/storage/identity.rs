@@ -307,6 +307,32 @@ impl DataDirectory {
         keep_for_good(&*self.disk, &self.root.join(DAMAGED), GIVEN_UP, store_id)
     }
 
+    /// Deletes the data of a stopped member, so that its next start returns to its cluster in the next generation.
+    pub(crate) fn discard(
+        &self,
+        was_voter: bool,
+        addresses: Vec<String>,
+        entropy: &dyn Entropy,
+    ) -> Result<(), StorageError> {
+        let own = self.identity.current();
+        let mut identity = draw(Some(own.node_id), entropy);
+        if generation::is_replica(own.store_id) {
+            identity.store_id = generation::of_replica(identity.store_id);
+        }
+        let successor = Stored {
+            identity,
+            returns_to: Some(own.cluster_id.unwrap_or(ANY_CLUSTER)),
+            rejoin_state: Some(RejoinState {
+                generation: generation::after(own.store_id),
+                was_voter,
+                has_predecessor: true,
+                has_old_files: true,
+                addresses,
+            }),
+        };
+        set_aside::discard(&self.root, &*self.disk, successor)
+    }
+
     /// Writes the identity file again if it is damaged or missing. Returns the damage.
     pub(crate) fn rewrite_identity(&self) -> Result<Option<StorageError>, StorageError> {
         let stored = self.stored.lock();

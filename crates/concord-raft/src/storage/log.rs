@@ -72,6 +72,8 @@ use writer::{Request, Writer};
 const REST_AFTER: Duration = Duration::from_millis(5);
 /// How often a writer with requests checks whether its lost segments are back.
 const LOST_PAUSE: Duration = Duration::from_millis(50);
+/// How often a writer in a task checks whether a full disk has space again.
+const SPACE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The settings for opening a log.
 #[derive(Clone, Debug)]
@@ -150,9 +152,10 @@ impl LogHandle {
         self.shared.loss()
     }
 
-    /// Fails the requests that wait for a lost segment, so that consensus can stop.
-    pub(crate) fn abandon_lost(&self) {
-        if self.loss().is_some() {
+    /// Fails the requests that wait for a lost segment or for space, so that consensus can stop.
+    pub(crate) fn abandon_waiting(&self) {
+        let waits_for_space = self.is_full() && self.busy_for() >= SPACE_PAUSE;
+        if self.loss().is_some() || waits_for_space {
             self.shared.close();
         }
     }
@@ -176,11 +179,6 @@ impl LogHandle {
     /// Returns the log index of the last entry, also if it was purged.
     pub(crate) fn last_index(&self) -> Option<u64> {
         self.shared.state.lock().carried.last.map(|last| last.index)
-    }
-
-    /// Returns since when there is no space for the next segment.
-    pub(crate) fn full_since(&self) -> Option<Instant> {
-        self.shared.full_since()
     }
 
     /// Returns how long the disk has taken so far for the current write.
@@ -444,8 +442,17 @@ async fn write_requests(
         };
         let received = match soon {
             Some(received) => received,
-            None if writer.rest() => queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS).await,
-            None => continue,
+            None if !writer.rest() => continue,
+            // No thread retries the next segment of this writer.
+            None if host == Host::Task && shared.is_full() => {
+                let next = queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS);
+                let Ok(received) = tokio::time::timeout(SPACE_PAUSE, next).await else {
+                    writer.retry_segment();
+                    continue;
+                };
+                received
+            }
+            None => queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS).await,
         };
         if received == 0 {
             return writer.finish();
@@ -455,6 +462,11 @@ async fn write_requests(
                 |request: &Request| !matches!(request, Request::Committed | Request::Truncate { .. });
             let syncs = requests.iter().any(is_synced);
             wait_for_simulated_disk(shared, writer.disk(), syncs).await;
+            // A thread would block until the disk has space.
+            while !writer.has_space_for(&requests) && !shared.is_closing() {
+                tokio::time::sleep(SPACE_PAUSE).await;
+                writer.retry_segment();
+            }
         }
         // I12: the next start would not find what is written now.
         while let Some(file) = shared.loss() {

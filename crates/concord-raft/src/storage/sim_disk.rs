@@ -140,6 +140,12 @@ impl SimDisk {
         self.0.lock().heal();
     }
 
+    /// Makes the disk state ample free space whatever its capacity, as under a quota.
+    #[doc(hidden)]
+    pub fn hide_capacity(&self) {
+        self.0.lock().hides_capacity = true;
+    }
+
     /// Sets the capacity in bytes. Writes that would exceed it fail with `StorageFull`. `None`: unlimited.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.0.lock().set_capacity(bytes);

@@ -52,6 +52,8 @@ pub struct SnapshotStore {
     /// Numbers the temporary files, so that a snapshot being built and one being received use different names.
     started: Arc<AtomicU64>,
     damaged: Arc<AtomicBool>,
+    /// The size at which the last snapshot found no space, plus one. 0 after a complete one.
+    space_bytes: Arc<AtomicU64>,
     /// The memory that the node's current state needs.
     state_bytes: Arc<AtomicU64>,
     /// The memory of the node, if its owner has announced it.
@@ -98,6 +100,7 @@ impl SnapshotStore {
             disk,
             started: Arc::default(),
             damaged: Arc::default(),
+            space_bytes: Arc::default(),
             state_bytes: Arc::default(),
             memory_bytes: Arc::default(),
         }
@@ -165,6 +168,21 @@ impl SnapshotStore {
     /// Whether a snapshot was found damaged, and no other one was completed since.
     pub(crate) fn is_damaged(&self) -> bool {
         self.damaged.load(Ordering::Acquire)
+    }
+
+    /// Records why a snapshot could not be written or received.
+    pub(crate) fn note_failure(&self, error: &StorageError) {
+        if let StorageError::Full { offset, .. } = error {
+            self.space_bytes
+                .store(offset.saturating_add(1), Ordering::Release);
+        }
+    }
+
+    /// Returns the space that a snapshot has found, if that was too little and no other one was completed since. The free
+    /// space of the disk does not show a quota.
+    #[inline]
+    pub(crate) fn space_found_bytes(&self) -> Option<u64> {
+        self.space_bytes.load(Ordering::Acquire).checked_sub(1)
     }
 
     /// Starts to write a snapshot of this node's own state.
@@ -255,6 +273,7 @@ impl SnapshotStore {
         let path = self.path_of(header.last_log_id);
         draft.land(&path)?;
         self.damaged.store(false, Ordering::Release);
+        self.space_bytes.store(0, Ordering::Release);
         self.open_file(&path)
     }
 }

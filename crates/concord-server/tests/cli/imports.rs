@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{fails, ok, stderr, stdout};
-use crate::process::{Cluster, run, run_with_input};
+use crate::process::{Cluster, concord, free_address, run, run_with_input};
 
 #[tokio::test]
 async fn a_file_is_read_in_the_format_of_its_name() {
@@ -200,4 +200,20 @@ async fn an_input_that_no_request_can_hold_is_too_large() {
         fails(node, &["put", "k", "--file", path], 4, "value_too_large");
         fails(node, &["txn", "--file", path], 4, "value_too_large");
     }
+}
+
+/// The command must not copy such a value.
+#[test]
+fn a_value_that_no_store_accepts_is_too_large_also_with_little_memory() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    file.as_file().set_len(90 << 20).unwrap();
+    let mut shell = concord_launch::isolated("sh");
+    shell.args([
+        "-c",
+        r#"ulimit -d 262144 && exec "$0" put k --file "$1" --endpoints "$2""#,
+    ]);
+    shell.arg(concord().get_program()).arg(file.path());
+    let output = shell.arg(free_address().to_string()).output().unwrap();
+    assert_eq!(output.status.code(), Some(4), "{}", stderr(&output));
+    assert!(stderr(&output).contains("value_too_large"));
 }

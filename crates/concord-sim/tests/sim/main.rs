@@ -28,6 +28,7 @@ mod archive;
 mod checks;
 mod clocks;
 mod cuts;
+mod full_disks;
 mod link;
 mod livelock;
 #[cfg(concord_mutants)]

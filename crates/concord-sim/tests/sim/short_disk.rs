@@ -82,8 +82,8 @@ impl Machine {
 }
 
 fn is_warned(db: &Concord) -> bool {
-    replica(db)
-        .status()
+    db.status()
+        .unwrap()
         .warnings
         .concat()
         .contains("the disk is short")
@@ -150,5 +150,39 @@ async fn a_large_write_does_not_block_the_log_of_a_disk_that_other_files_have_fi
         "{refused}"
     );
     db.delete("k/0").await.unwrap();
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn history_gives_way_under_a_quota_that_the_free_space_does_not_show() {
+    for quota_mib in [24, 32, 40] {
+        let machine = Machine::new(quota_mib);
+        machine.disk.hide_capacity();
+        let db = machine.open().await;
+        for number in 0..500 {
+            let put = machine.put(&db, number % 3, number).await;
+            assert!(put.is_ok(), "{quota_mib} MiB, put {number}: {put:?}");
+        }
+        assert!(is_warned(&db));
+        db.shutdown().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn history_stays_while_no_write_waits_and_while_no_snapshot_would_fit() {
+    let machine = Machine::new(128);
+    let db = machine.open().await;
+    for number in 0..40 {
+        machine.put(&db, 0, number).await.unwrap();
+    }
+    machine.disk.set_capacity(Some(0));
+    sleep(MINUTE).await;
+    while machine.put(&db, 0, 0).await.is_ok() {}
+    sleep(MINUTE).await;
+    machine.put(&db, 0, 0).await.unwrap_err();
+    machine.disk.set_capacity(None);
+    sleep(MINUTE).await;
+    machine.put(&db, 0, 0).await.unwrap();
+    assert!(replica(&db).published().view.compact_revision().get() <= 1);
     db.shutdown().await.unwrap();
 }

@@ -196,6 +196,18 @@ pub(crate) async fn members(session: &mut Session) -> Result<(), CliError> {
     session.out.flush()?;
     // Notes go to standard error, because scripts read the table line by line.
     let mut notes = std::io::stderr();
+    let has_lag = |member: &Value| member.get("lag_entries").is_some_and(Value::is_number);
+    if members.len() > 1
+        && !members.iter().any(has_lag)
+        && let Some(leader) = members.iter().find(|member| role(member) == "leader")
+    {
+        let node = plain(leader.get("node_id"));
+        writeln!(
+            notes,
+            "note: only the leader knows ENTRIES BEHIND; ask node {node}"
+        )
+        .ok();
+    }
     for member in members.iter().filter(|member| is_silent(member)) {
         let node = plain(member.get("node_id"));
         let note = match role(member) {

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use concord_core::Timestamp;
-use concord_core::limits::BATCH_ITEMS_MAX;
+use concord_core::limits::{BATCH_ITEMS_MAX, DELETE_RANGE_KEYS_MAX};
 use concord_core::plural::counted;
 use concord_http::json::in_page;
-use concord_kv::Concord;
 use concord_kv::read::GetMany;
 use concord_kv::txn::{self, StepResult};
+use concord_kv::{Concord, Error, ErrorKind};
 use concord_remote::http::Request;
 use serde_json::{Value, json};
 
@@ -102,7 +102,8 @@ async fn delete_prefix(db: &Concord, out: &mut Out, prefix: &str, args: &DeleteA
     let done = args
         .idempotency
         .of(db.txn().then(txn::prefix(prefix).delete()))
-        .await?;
+        .await
+        .map_err(with_remedy)?;
     let revision = done.revision.get();
     let Some(StepResult::Deleted {
         count: count @ 1.., ..
@@ -114,6 +115,17 @@ async fn delete_prefix(db: &Concord, out: &mut Out, prefix: &str, args: &DeleteA
         &json!({ "revision": revision, "count": count }),
         format!("revision {revision}, {count} deleted"),
     )
+}
+
+/// Says how to delete more keys than one request may.
+fn with_remedy(error: Error) -> Error {
+    if error.kind() != ErrorKind::BatchTooLarge {
+        return error;
+    }
+    error.with_message(format!(
+        "the prefix has more than {DELETE_RANGE_KEYS_MAX} keys, and nothing was deleted: use `concord query --prefix PREFIX \
+         --delete --repeat`, which deletes them in several revisions"
+    ))
 }
 
 /// `concord touch` with several keys. Absent keys are reported as an error at the end.
@@ -196,5 +208,21 @@ impl ConditionArgs {
             || self.if_true.is_some()
             || self.if_mod_revision.is_some()
             || self.if_version.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_prefix_with_too_many_keys_gets_the_remedy() {
+        for (kind, has_remedy) in [(ErrorKind::BatchTooLarge, true), (ErrorKind::Timeout, false)] {
+            let error = with_remedy(Error::new(kind, "refused"));
+            assert_eq!(
+                (error.kind(), error.message().contains("--repeat")),
+                (kind, has_remedy)
+            );
+        }
     }
 }

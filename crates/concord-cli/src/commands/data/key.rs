@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_api::{DeleteAnswer, IncrementAnswer, TouchAnswer, TtlBody};
 use concord_core::Timestamp;
-use concord_core::limits::REQUEST_BYTES_MAX;
+use concord_core::limits::{REQUEST_BYTES_MAX, VALUE_BYTES_MAX};
 use concord_core::value::ValueFormat;
 use concord_http::json::in_page;
 use concord_input::text;
@@ -114,6 +114,14 @@ fn is_json_object(text: &str) -> bool {
 fn value_of(bytes: Bytes, format: FormatArgs) -> Result<Value, CliError> {
     if format.json {
         return document(&String::from_utf8_lossy(&unmarked(bytes)?));
+    }
+    // The request would copy the value, for which the memory may be too small.
+    if bytes.len() as u64 > VALUE_BYTES_MAX {
+        let message = format!(
+            "the value has {} bytes, and no store accepts more than {VALUE_BYTES_MAX}",
+            bytes.len()
+        );
+        return Err(CliError::request("value_too_large", message));
     }
     let is_text = format.text || (!format.binary && str::from_utf8(&bytes).is_ok());
     let format = if is_text {

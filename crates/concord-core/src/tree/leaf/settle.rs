@@ -7,7 +7,11 @@ use crate::tree::INLINE_CELL_BYTES;
 use crate::tree::patches::{PATCHES, Patches, Seen};
 
 /// The largest cell of a patch. A leaf has room for only a few larger cells, so its patches would double its memory.
-const PATCH_BYTES_MAX: usize = if cfg!(test) { INLINE_CELL_BYTES / 4 * 3 } else { 160 };
+const PATCH_BYTES_MAX: usize = if cfg!(test) {
+    INLINE_CELL_BYTES / 4 * 3
+} else {
+    160
+};
 
 impl Leaf {
     /// Returns whether the leaf has patches, even if they are too new for the tree that asks.

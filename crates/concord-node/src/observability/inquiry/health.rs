@@ -52,6 +52,7 @@ use crate::backups::archive::Past;
 use crate::error::Error;
 use crate::lifecycle::local::LocalNode;
 use crate::observability::metrics::Process;
+use crate::requests::disks;
 
 /// How long a member may take for all its answers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -191,6 +192,7 @@ struct Answers {
     choice: Option<Choice>,
     clocks: Option<Clocks>,
     slow_syncs_ms: Option<u64>,
+    requires_tokens: Option<bool>,
 }
 
 /// Asks for the trials first, so that the figures include what they have found.
@@ -204,13 +206,14 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
     )
     .await;
     let left = ANSWER_TIMEOUT.saturating_sub(began.elapsed()).max(TRAVEL_TIMEOUT);
-    let (vitals, recovery, other_clusters, choice, clocks, slow_syncs_ms) = futures::join!(
+    let (vitals, recovery, other_clusters, choice, clocks, slow_syncs_ms, requires_tokens) = futures::join!(
         ask(node, member, &Question::Vitals, left),
         ask(node, member, &Question::Recovery, left),
         ask(node, member, &Question::OtherClusters, left),
         ask(node, member, &Question::Choice, left),
         ask(node, member, &Question::Clocks, left),
         ask(node, member, &Question::SlowSyncs, left),
+        ask(node, member, &Question::RequiresTokens, left),
     );
     Answers {
         vitals: match (vitals, &trials) {
@@ -224,6 +227,7 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
         choice: choice.ok(),
         clocks: clocks.ok(),
         slow_syncs_ms: slow_syncs_ms.unwrap_or(None),
+        requires_tokens: requires_tokens.ok(),
     }
 }
 
@@ -257,7 +261,9 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         leader: status.leader,
         voters_wanted: status.voters_wanted,
         store: size.limit_bytes.map(|limit| (size.data_bytes, limit)),
-        disk_needed_bytes: crate::requests::short_disk::needed_bytes(&size),
+        disk_needed_bytes: disks::needed_bytes(&size),
+        disk_shortage: service.disks().shortage(),
+        compacted_ms_ago: disks::compacted_ms_ago(&state.view, service.backups().clock.now()),
         log_bytes: service.node().log_files_bytes(),
         indexes: Store::has_data(&state.view).then(|| state.view.indexes().collect()),
         names_indexes,
@@ -268,6 +274,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         choices: Vec::new(),
         clocks: Vec::new(),
         slow_syncs_ms: Vec::new(),
+        requires_tokens: Vec::new(),
         queues: None,
     };
     for (member, answers) in members.into_iter().zip(answers) {
@@ -300,6 +307,8 @@ impl checks::Cluster {
             .extend(answers.clocks.map(|clocks| (member.clone(), clocks)));
         self.slow_syncs_ms
             .extend(answers.slow_syncs_ms.map(|took| (member.clone(), took)));
+        self.requires_tokens
+            .extend(answers.requires_tokens.map(|requires| (member.clone(), requires)));
         self.trials.push((member.clone(), answers.trials));
         self.members.push((member, answers.vitals));
     }

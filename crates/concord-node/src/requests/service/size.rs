@@ -29,7 +29,7 @@ use crate::limits::REQUEST_TIMEOUT;
 use crate::memory::budget::{Budget, OldView};
 use crate::observability::metrics::Operation;
 use crate::requests::authorizer::Caller;
-use crate::requests::short_disk;
+use crate::requests::disks::Disks;
 use crate::surroundings::Surroundings;
 
 const MIB: u64 = 1 << 20;
@@ -72,6 +72,7 @@ fn measure(node: &Node<Store>, budget: &Budget, around: &dyn Surroundings, state
 pub(super) fn report(
     node: Node<Store>,
     budget: Budget,
+    disks: Arc<Disks>,
     config: &ServiceConfig,
 ) -> impl Future<Output = ()> + use<> {
     let around = Arc::clone(&config.surroundings);
@@ -83,7 +84,7 @@ pub(super) fn report(
             _ = stopped.wait_for(Option::is_some) => {}
             () = keep_reporting(&node, &budget, &*around, stated, keeps_capacity) => {}
             () = keep_history_small(&node, &budget) => {}
-            () = short_disk::keep_history_within_disk(&node) => {}
+            () = disks.run(&node) => {}
             () = count_old_views(&node, &budget) => {}
         }
     }

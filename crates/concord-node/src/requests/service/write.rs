@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_auth::{Authorized, Principal, authorize, authorize_or_return};
-use concord_core::facts::Space;
 use concord_core::limits::RESERVE_TTL_MS_MAX;
 use concord_core::reply::{Quota, Rejection, Reply};
 use concord_core::request::Request;
@@ -25,7 +24,7 @@ use crate::error::{Error, ErrorKind};
 use crate::requests::authorizer::{Caller, unauthorized};
 use crate::requests::compression::{self, CompressionMode, Encoding};
 use crate::requests::not_found::{Named, refusal};
-use crate::requests::{full_disk, quota_errors};
+use crate::requests::{disks, quota_errors};
 
 /// A command that was authorized by one revision of the policy.
 struct AuthorizedWrite {
@@ -250,8 +249,7 @@ impl Service {
     fn prepare(&self, request: Authorized<Request>, packing: CompressionMode, deadline: Instant) -> Encoding {
         let (request, config) = (request.into_request(), self.compression);
         let full_node = match self.admit_write(&request) {
-            Ok(Disk::HasRoom) => None,
-            Ok(Disk::MayGetRoom) => Some(Node::clone(&self.node)),
+            Ok(waits) => waits.then(|| (Node::clone(&self.node), std::sync::Arc::clone(&self.disks))),
             Err(refused) => return compression::encoded(Err(refused)),
         };
         let admission = self
@@ -261,8 +259,8 @@ impl Service {
             return compression::encode(config, packing, request);
         }
         Encoding::Right(Box::pin(async move {
-            if let Some(node) = full_node {
-                full_disk::wait_for_room(&node, deadline).await?;
+            if let Some((node, disks)) = full_node {
+                disks.wait_for_room(&node, deadline).await?;
             }
             let Some(admission) = admission else {
                 return compression::encode(config, packing, request).await;
@@ -272,18 +270,12 @@ impl Service {
         }))
     }
 
-    /// Rejects what apply would reject, before it takes space in the log.
-    fn admit_write(&self, request: &Request) -> Result<Disk, Error> {
+    /// Rejects what apply would reject, before it takes space in the log. Returns whether it must wait for disk space.
+    fn admit_write(&self, request: &Request) -> Result<bool, Error> {
         self.check_writable()?;
         request.check(number(self.value_bytes_max))?;
         self.check_own_memory(&request.command)?;
-        if !self.node.is_disk_full() {
-            return Ok(Disk::HasRoom);
-        }
-        if request.command.facts().space == Space::Adds && self.node.may_get_room() {
-            return Ok(Disk::MayGetRoom);
-        }
-        self.reserve.admit(&request.command).map(|()| Disk::HasRoom)
+        self.disks.admit(&self.node, &request.command)
     }
 
     /// Like [`Service::send`], but turns the rejection by an index or a quota into an error that names the record or
@@ -320,17 +312,11 @@ impl Service {
 
     async fn send(&self, bytes: Bytes, deadline: Instant) -> Result<Result<Reply, Rejection>, Error> {
         if !self.node.has_room_for(bytes.len()) {
-            return Err(full_disk::no_room());
+            return Err(disks::no_room());
         }
         let proposed = self.propose_traced(bytes, deadline).await;
         Ok(compression::unpacked(proposed?).await?.into_result())
     }
-}
-
-/// What the disk allows an admitted write.
-enum Disk {
-    HasRoom,
-    MayGetRoom,
 }
 
 /// Converts the rejection of a lease that is too long for the reserve of a full store.

@@ -333,7 +333,7 @@ impl SnapshotInbox {
             .blocking
             .run(move || store.receive())
             .await
-            .map_err(storage)?;
+            .map_err(|error| self.refusal(&error))?;
         loop {
             let bytes = next(duplex).await?;
             let kind = message::kind_of(&bytes).map_err(malformed)?;
@@ -352,7 +352,7 @@ impl SnapshotInbox {
         self.blocking
             .run(move || draft.finish(cluster_id))
             .await
-            .map_err(storage)
+            .map_err(|error| self.refusal(&error))
     }
 
     async fn append(
@@ -369,12 +369,19 @@ impl SnapshotInbox {
             .blocking
             .run(move || draft.write(&chunk.0).map(|()| draft))
             .await
-            .map_err(storage)?;
+            .map_err(|error| self.refusal(&error))?;
         *self.progress.lock() = Some(SnapshotProgress {
             received_bytes: draft.received_bytes(),
             total_bytes,
         });
         Ok(draft)
+    }
+
+    /// A full or failing disk does not stop the node while it receives a snapshot. The leader retries, and the node's data
+    /// is unchanged.
+    fn refusal(&self, error: &crate::storage_error::StorageError) -> Refusal {
+        self.store.note_failure(error);
+        Refusal::for_now(error.to_string())
     }
 }
 
@@ -410,10 +417,4 @@ async fn next(duplex: &mut Duplex) -> Result<Bytes, Refusal> {
 
 fn malformed(error: concord_core::codec::DecodeError) -> Refusal {
     Refusal::for_good(error.to_string())
-}
-
-// A full or failing disk does not stop the node while it receives a snapshot. The leader retries, and the node's data
-// is unchanged.
-fn storage(error: crate::storage_error::StorageError) -> Refusal {
-    Refusal::for_now(error.to_string())
 }

@@ -144,8 +144,14 @@ async fn send(
 /// Verifies a snapshot that a peer rejected after it had received all of it. If it is damaged, the node takes a new
 /// one.
 async fn check(blocking: Blocking, file: SnapshotFile) {
-    if let Err(error) = blocking.run(move || file.verify()).await {
-        tracing::error!(%error, "a follower cannot use the newest snapshot: this node takes a new one");
+    match blocking.run(move || file.verify()).await {
+        Ok(()) => {}
+        Err(error @ StorageError::Corrupt { .. }) => {
+            tracing::error!(%error, "a follower cannot use the newest snapshot: this node takes a new one");
+        }
+        // A newer snapshot has replaced the file, and the follower gets that one.
+        Err(StorageError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => tracing::warn!(error = %error.with_cause(), "cannot check the snapshot"),
     }
 }
 

@@ -57,7 +57,7 @@ impl<M: Machine> Members<M> {
             stays_learner: self.formation.stays_learner.load(Ordering::Acquire),
             is_stopping: own.stops > 0,
             is_ready: has_caught_up
-                && !engine.log.is_full()
+                && !engine.is_disk_full()
                 && engine.stop.reason().is_none()
                 && self.formation.may_have_keys(),
             capacity_bytes: own.capacity_bytes,

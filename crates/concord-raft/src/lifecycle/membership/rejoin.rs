@@ -32,7 +32,9 @@ use crate::generation;
 use crate::lifecycle::bootstrap;
 use crate::limits;
 use crate::mutants::mutant;
-use crate::types::{CommittedLeaderId, Membership, Payload, Peer, StoredMembership, Vote, log_id};
+use crate::types::{
+    CommittedLeaderId, LogId, Membership, Payload, Peer, StoredMembership, TypeConfig, Vote, log_id,
+};
 
 impl<M: Machine> Members<M> {
     /// Returns why the members cannot take this node back yet, if one of them may have an earlier release. Such a member
@@ -133,36 +135,62 @@ impl<M: Machine> Members<M> {
         checked: &StoredMembership,
         term: CommittedLeaderId,
     ) -> MembershipAnswer {
-        let (node, mut newest) = (request.seat.node_id, *checked.log_id());
-        let unchanged = |last_membership_log_id| {
-            [
-                Precondition::LastMembershipLogId {
-                    last_membership_log_id,
-                },
-                Precondition::CommittedLeaderId {
-                    committed_leader_id: term,
-                },
-            ]
-        };
-        if checked.voter_ids().any(|id| id == node.get()) {
-            self.check_quorum_without(node, None).await?;
-            // One entry, without a joint configuration: a later leader would complete that as a removal.
-            let voters = checked.voter_ids().filter(|id| *id != node.get()).collect();
-            let nodes: BTreeMap<u64, Peer> = checked.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
-            let demoted = Membership::new(vec![voters], nodes).map_err(|error| invalid(error.to_string()))?;
-            let (raft, unchanged) = (self.engine.raft.clone(), unchanged(newest));
-            let demoting = async move { raft.append_membership(demoted, Payload::Blank, unchanged).await };
-            newest = Some(self.committed(demoting.boxed()).await?);
-        }
+        let node = request.seat.node_id;
+        let newest = self.demote(node, checked, term).await?;
         let store_id = request.seat.peer.store_id;
         self.engine.book.suspend(node.get(), store_id, term.term);
         let nodes = BTreeMap::from([(node.get(), request.seat.peer.clone())]);
-        let (raft, unchanged) = (self.engine.raft.clone(), unchanged(newest));
+        let (raft, unchanged) = (self.engine.raft.clone(), unchanged::<M>(newest, term));
         let change = ChangeMembers::SetNodes(nodes);
         let changing = async move { raft.change_membership_if(change, true, unchanged).await };
         self.committed(changing.boxed()).await?;
         tracing::warn!(%node, "a member has lost its data: it is a learner until it has caught up");
         Ok(())
+    }
+
+    /// Makes a member a learner, if it votes. Returns the entry of the membership afterwards.
+    async fn demote(
+        &self,
+        node: NodeId,
+        checked: &StoredMembership,
+        term: CommittedLeaderId,
+    ) -> Result<Option<LogId>, MembershipError> {
+        if checked.voter_ids().all(|id| id != node.get()) {
+            return Ok(*checked.log_id());
+        }
+        self.check_quorum_without(node, None).await?;
+        // One entry, without a joint configuration: a later leader would complete that as a removal.
+        let voters = checked.voter_ids().filter(|id| *id != node.get()).collect();
+        let nodes: BTreeMap<u64, Peer> = checked.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
+        let demoted = Membership::new(vec![voters], nodes).map_err(|error| invalid(error.to_string()))?;
+        let (raft, unchanged) = (self.engine.raft.clone(), unchanged::<M>(*checked.log_id(), term));
+        let demoting = async move { raft.append_membership(demoted, Payload::Blank, unchanged).await };
+        self.committed(demoting.boxed()).await.map(Some)
+    }
+
+    /// Makes sure that no commit depends on a running member, which then deletes its data (I13).
+    ///
+    /// The other voters must be a majority that has all committed entries. They then also commit the change.
+    pub(crate) async fn demote_for_return(&self, node: NodeId, store_id: u128) -> MembershipAnswer {
+        let _turn = self.take_turn().await?;
+        let term = self.engine.leading_since().ok_or(MembershipError::NoLeader)?;
+        let (membership, metrics) = (self.engine.membership(), self.engine.metrics());
+        let known = membership.membership().get_node(&node.get());
+        if known.is_none_or(|known| known.store_id != store_id) {
+            return Err(MembershipError::UnknownNode { node });
+        }
+        if membership.membership().get_joint_config().len() > 1 {
+            return Err(MembershipError::InProgress);
+        }
+        let has_all = |id: &u64| {
+            let matched = metrics.replication.as_ref().and_then(|all| *all.get(id)?);
+            *id != node.get() && self.answers(&metrics, *id) && matched >= metrics.last_applied
+        };
+        let complete = membership.voter_ids().filter(has_all).count();
+        if node == self.engine.node_id || complete * 2 <= membership.voter_ids().count() {
+            return Err(invalid("the other voters are no majority that has all entries"));
+        }
+        self.demote(node, &membership, term).await.map(drop)
     }
 
     /// Ends the term of this leader.
@@ -186,4 +214,19 @@ impl<M: Machine> Members<M> {
         let elected = self.engine.tasks.scope(electing).boxed().await;
         elected.ok_or(MembershipError::NoLeader)
     }
+}
+
+/// Returns the conditions that the membership and the leader are still these.
+fn unchanged<M: Machine>(
+    last_membership_log_id: Option<LogId>,
+    term: CommittedLeaderId,
+) -> [Precondition<TypeConfig<M>>; 2] {
+    [
+        Precondition::LastMembershipLogId {
+            last_membership_log_id,
+        },
+        Precondition::CommittedLeaderId {
+            committed_leader_id: term,
+        },
+    ]
 }

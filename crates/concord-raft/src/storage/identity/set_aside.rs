@@ -53,6 +53,18 @@ pub(crate) fn replace_unused(root: &Path, disk: &dyn Disk, stored: Stored) -> Re
     replace_identity(root, disk, stored)
 }
 
+/// Does steps 2 and 4, and deletes the old files between them. `stored` must say that there are some. After an interruption,
+/// the next start moves the rest into `damaged`.
+pub(crate) fn discard(root: &Path, disk: &dyn Disk, mut stored: Stored) -> Result<(), StorageError> {
+    // I13: the old store id must not outlast any of its files.
+    stored.write(disk, root)?;
+    clear(disk, root)?;
+    if let Some(rejoin_state) = &mut stored.rejoin_state {
+        rejoin_state.has_old_files = false;
+    }
+    stored.write(disk, root)
+}
+
 /// Does the last two steps, if the identity asks for them.
 pub(crate) fn move_old_files(root: &Path, disk: &dyn Disk, stored: &mut Stored) -> Result<(), StorageError> {
     let Some(rejoin_state) = stored

@@ -28,6 +28,8 @@ const LARGE_ENTRIES: u64 = 4;
 const LARGE_ENTRIES_BYTES_MAX: u64 = 4 << 20;
 /// The size of the parts of a segment that is needed soon.
 const URGENT_PART_BYTES: u64 = 4 << 20;
+/// The space that no segment takes. A member needs it for its next identity, before it can delete its files.
+const LAST_BYTES: u64 = 64 << 10;
 /// How often a writer that waits for a segment checks whether the log is being closed.
 const CHECK: Duration = Duration::from_millis(100);
 
@@ -98,7 +100,7 @@ impl Maker {
     fn check_room(&self, wanted: Wanted, bytes: u64) -> Result<(), StorageError> {
         let needs = match wanted.need {
             Need::Ahead { .. } => bytes.saturating_add(self.shared.kept_free_bytes()),
-            Need::Now => bytes,
+            Need::Now => bytes.saturating_add(LAST_BYTES),
         };
         match self.disk.free_bytes(&self.directory) {
             Some(free) if free < needs => Err(StorageError::Full {
@@ -253,6 +255,21 @@ impl Preallocator {
             Self::Thread(_) => {}
             Self::Task(task) => task.tick(),
         }
+    }
+
+    /// Returns whether records of this size get their segments without a wait for space. If not, the disk counts as full.
+    pub(super) fn has_space_for(&self, number: u64, bytes: usize) -> bool {
+        let Self::Task(Task { maker, ready, .. }) = self else {
+            return true;
+        };
+        let wanted = Wanted::now(number, bytes);
+        if ready.as_ref().is_some_and(|ready| wanted.is_met_by(ready)) {
+            return true;
+        }
+        // Each of several segments can stay half empty.
+        let room = maker.check_room(wanted, 2 * segment::bytes_for(bytes) + segment::FIRST_BYTES);
+        room.inspect_err(|error| maker.shared.note_space(Some(error)))
+            .is_ok()
     }
 
     /// Returns the requested segment and waits until it exists. If it is too small for an entry of `entry_bytes`,

@@ -133,6 +133,21 @@ impl SharedWriter {
         true
     }
 
+    /// See [`Writer::has_space_for`].
+    pub(super) fn has_space_for(&self, requests: &[Request]) -> bool {
+        self.writer
+            .lock()
+            .as_ref()
+            .is_none_or(|writer| writer.has_space_for(requests))
+    }
+
+    /// See [`Writer::retry_segment`].
+    pub(super) fn retry_segment(&self) {
+        if let Some(writer) = self.writer.lock().as_mut() {
+            writer.retry_segment();
+        }
+    }
+
     /// Closes the log.
     pub(super) fn finish(&self) {
         let writer = self.writer.lock().take();

@@ -28,7 +28,6 @@ pub(super) struct Shared {
     health: watch::Sender<LogHealth>,
     /// Whether the disk is full, as in `health`. Checked for every write.
     is_full: AtomicBool,
-    full_since: Mutex<Option<Instant>>,
     closing: AtomicBool,
     /// A segment that is no longer in the directory. Nothing is acknowledged meanwhile (I12).
     lost: Mutex<Option<PathBuf>>,
@@ -60,7 +59,6 @@ impl Shared {
             failure: OnceLock::new(),
             health,
             is_full: AtomicBool::new(false),
-            full_since: Mutex::default(),
             closing: AtomicBool::new(false),
             lost: Mutex::default(),
             is_lost: AtomicBool::new(false),
@@ -93,9 +91,6 @@ impl Shared {
 
     /// Records whether the next segment can be created.
     pub(super) fn note_space(&self, full: Option<&StorageError>) {
-        let mut since = self.full_since.lock();
-        *since = full.map(|_| since.unwrap_or_else(Instant::now));
-        drop(since);
         self.is_full.store(full.is_some(), Ordering::Release);
         self.health.send_if_modified(|health| match (&*health, full) {
             (LogHealth::Healthy, Some(error)) => {
@@ -184,10 +179,6 @@ impl Shared {
 
     pub(super) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Acquire)
-    }
-
-    pub(super) fn full_since(&self) -> Option<Instant> {
-        *self.full_since.lock()
     }
 
     pub(super) fn aim_at(&self, bytes: u64) {

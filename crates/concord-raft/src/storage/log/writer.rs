@@ -143,6 +143,29 @@ impl Writer {
             && self.shared.loss().is_none()
     }
 
+    /// Returns whether a round would get the segments that it needs. A writer in a task cannot wait for them during the round.
+    pub(super) fn has_space_for(&self, requests: &[Request]) -> bool {
+        let entries = requests.iter().flat_map(|request| match request {
+            Request::Append { entries, .. } => entries.as_slice(),
+            Request::Vote { .. }
+            | Request::Committed
+            | Request::Truncate { .. }
+            | Request::Purge { .. }
+            | Request::EndSegment { .. }
+            | Request::Shrink => &[],
+        });
+        let entries_bytes: usize = entries
+            .map(|entry| record::entry_bytes(entry) + FRAME_HEADER_BYTES)
+            .sum();
+        let bytes = entries_bytes + (requests.len() + 1) * SMALL_RECORD_BYTES;
+        self.has_room(bytes) || self.preallocator.has_space_for(self.segment.number + 1, bytes)
+    }
+
+    /// Tries again to create the next segment, if the disk had no space for it.
+    pub(super) fn retry_segment(&mut self) {
+        self.preallocator.tick();
+    }
+
     /// Handles one round: stores all requests and answers them in order.
     pub(super) fn drain(&mut self, requests: &mut Vec<Request>) {
         self.shared.note_busy(true);

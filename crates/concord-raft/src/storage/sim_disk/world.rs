@@ -150,6 +150,7 @@ pub(super) struct World {
     pub(super) is_stalled: bool,
     pub(super) sync_delay: std::time::Duration,
     capacity: Option<u64>,
+    pub(super) hides_capacity: bool,
     counts: Counts,
     pub(super) read_bytes: u64,
     observer: Option<Observer>,
@@ -172,6 +173,7 @@ impl World {
             is_stalled: false,
             sync_delay: std::time::Duration::ZERO,
             capacity: None,
+            hides_capacity: false,
             counts: Counts::default(),
             read_bytes: 0,
             observer: None,
@@ -572,7 +574,11 @@ impl World {
     }
 
     pub(super) fn free_bytes(&self) -> Option<u64> {
-        let capacity = self.capacity?;
+        let capacity = if self.hides_capacity {
+            1 << 40
+        } else {
+            self.capacity?
+        };
         Some(capacity.saturating_sub(self.used_bytes() as u64))
     }
 

@@ -45,6 +45,12 @@ pub(super) struct Cluster {
     pub(super) store: Option<(u64, u64)>,
     /// The space that the log and the snapshots of each member need.
     pub(super) disk_needed_bytes: u64,
+    /// The voters that lack space, if those with space are no majority.
+    pub(super) disk_shortage: Option<String>,
+    /// When the leader has shortened the history because of that.
+    pub(super) compacted_ms_ago: Option<u64>,
+    /// The members that have answered whether they let only clients with a token in.
+    pub(super) requires_tokens: Vec<(MemberStatus, bool)>,
     /// The size of the log's files on the node that asks. The other members have about the same entries.
     pub(super) log_bytes: u64,
     pub(super) members: Vec<(MemberStatus, Result<Vitals, InquiryError>)>,
@@ -185,7 +191,10 @@ type Evaluate = fn(&Cluster, &mut Check);
 const CHECKS: [(&str, &[Answer], Evaluate); 22] = [
     ("quorum", &[], Cluster::quorum),
     ("clusters", &[Answer::OtherClusters], Cluster::clusters),
-    ("members", &[], Cluster::members),
+    ("members", &[], |cluster, check| {
+        cluster.tokens(check);
+        cluster.members(check);
+    }),
     (
         "connections",
         &[Answer::Vitals, Answer::Trials],

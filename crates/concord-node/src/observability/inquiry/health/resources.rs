@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use concord_core::index::{IndexProgress, IndexStatus};
 
 use super::HealthLevel::{Degraded, Warning};
-use super::checks::{Check, Cluster};
+use super::checks::{Check, Cluster, length};
+use crate::requests::disks::REMEDY;
 
 /// The share of the memory, or of the limit of the store, above which a warning is due.
 const WARNING_PERCENT: u64 = 80;
@@ -68,8 +69,26 @@ impl Cluster {
     }
 
     pub(super) fn disk(&self, check: &mut Check) {
-        let advice =
-            "free space on the disk of its data directory, or enlarge it; never delete files of the node";
+        if let Some(cause) = &self.disk_shortage {
+            check.add(
+                Degraded,
+                format!("the cluster rejects new data, because {cause}"),
+                REMEDY,
+            );
+        }
+        if let Some(age_ms) = self.compacted_ms_ago {
+            let message = format!(
+                "the history was shortened {} ago, because most voters had full disks",
+                length(age_ms)
+            );
+            check.add(
+                Warning,
+                message,
+                "enlarge the disks, or lower cluster.keep_history",
+            );
+        }
+        let advice = "free space on the disk of its data directory, or enlarge it, or delete data and run `concord cluster \
+                      compact`; never delete files of the node";
         for (member, vitals) in self.answered() {
             let used = vitals.snapshot_bytes.saturating_add(self.log_bytes);
             let needed = self.disk_needed_bytes.saturating_sub(used);
@@ -81,7 +100,7 @@ impl Cluster {
                 check.add_of(member, Degraded, "has a full disk", advice);
             } else if let Some(free) = vitals.disk_free_bytes.filter(|free| *free < needed) {
                 let message = format!(
-                    "has {} free, and should have {}: the history gives way before a write is refused",
+                    "has {} free, and should have {}: if most voters are full, the history gives way",
                     size(free),
                     size(needed)
                 );

@@ -1,4 +1,4 @@
-//! The checks `certificates`, `audit` and `secret`.
+//! The checks `certificates`, `audit` and `secret`, and the part of `members` about tokens.
 
 use concord_core::plural::counted;
 
@@ -96,6 +96,25 @@ impl Cluster {
                 "{count} of {} members write an audit log, and have its files",
                 self.members.len()
             ));
+        }
+    }
+
+    /// Finds members that answer without a token, although another one requires it.
+    pub(super) fn tokens(&self, check: &mut Check) {
+        let Some((strict, _)) = self.requires_tokens.iter().find(|(_, requires)| *requires) else {
+            return;
+        };
+        let message = format!(
+            "answers clients without a token, although node {} requires one",
+            strict.node_id
+        );
+        for (member, _) in self.requires_tokens.iter().filter(|(_, requires)| !requires) {
+            check.add_of(
+                member,
+                Warning,
+                &message,
+                "give all members the same auth.mode, and restart this one",
+            );
         }
     }
 

@@ -42,6 +42,9 @@ fn healthy() -> Cluster {
         names_indexes: true,
         clocks: (1..=4).map(|id| (member(id).0, Clocks::default())).collect(),
         slow_syncs_ms: Vec::new(),
+        requires_tokens: Vec::new(),
+        disk_shortage: None,
+        compacted_ms_ago: None,
         queues: Some(crate::metrics::Queues::default()),
         comparison: Some(compared([7; 4])),
         recoveries: (1..=4).map(|id| (member(id).0, Recovery::default())).collect(),
@@ -101,6 +104,32 @@ fn fewer_voters_than_wanted_are_a_warning() {
         problems(|cluster| cluster.voters_wanted = Some(5)),
         [("quorum", Warning, 0)]
     );
+}
+
+#[test]
+fn a_shortage_of_disks_and_a_shortened_history_are_reported() {
+    let cause = Some("the disks of the nodes 1, 3 are full".to_owned());
+    assert_eq!(
+        problems(|cluster| cluster.disk_shortage.clone_from(&cause)),
+        [("disk", Degraded, 0)]
+    );
+    assert_eq!(
+        problems(|cluster| cluster.compacted_ms_ago = Some(5_000)),
+        [("disk", Warning, 0)]
+    );
+}
+
+#[test]
+fn a_member_without_tokens_is_a_warning_only_if_another_requires_them() {
+    for (required, expected) in [
+        ([true, false], &[("members", Warning, 2)][..]),
+        ([true; 2], &[]),
+        ([false; 2], &[]),
+    ] {
+        let member = |id| MemberStatus::seat(NodeId::new(id), true, None);
+        let found = problems(|cluster| cluster.requires_tokens = (1..).map(member).zip(required).collect());
+        assert_eq!(found, expected);
+    }
 }
 
 #[test]

@@ -117,6 +117,7 @@ impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
                 Err(error)
                     if (error.passes() || is_missing(&error)) && self.files.stop.reason().is_none() =>
                 {
+                    self.files.store.note_failure(&error);
                     self.wait(error.with_cause(), began.elapsed()).await;
                 }
                 Err(error) => return Err(self.files.failed(error)),

@@ -1,14 +1,11 @@
-//! Selects the commands that a node with a full disk accepts.
+//! Selects the commands that may use the reserve of full disks.
 //!
 //! The space that is left for the log is a reserve. Commands that free space may always use it. Renewals and logins may
-//! use it at a limited rate: without them, all locks would end, and no user could delete anything. New data first waits a
-//! moment, because the next snapshot often frees space.
+//! use it at a limited rate: without them, all locks would end, and no user could delete anything.
 
 use std::time::Duration;
 
 use concord_core::facts::Space;
-use concord_core::{Command, Store};
-use concord_raft::node::Node;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -18,32 +15,10 @@ use crate::error::{Error, ErrorKind};
 const RENEWALS_MAX: u64 = 50_000;
 /// The same for logins, which are larger.
 const LOGINS_MAX: u64 = 5_000;
-/// How often a write that waits for space looks at the disk.
-const ROOM_LOOK: Duration = Duration::from_millis(10);
-
-/// Returns the error for new data.
-pub(crate) fn no_room() -> Error {
-    let message = "the disk of this node is full: it accepts no new data, only deletes, compaction, renewals and logins";
-    Error::new(ErrorKind::Overloaded, message).with("reason", "disk_full".to_owned())
-}
-
-/// Waits while a full disk may get space. It leaves half of the time to the write itself.
-pub(crate) async fn wait_for_room(node: &Node<Store>, deadline: Instant) -> Result<(), Error> {
-    let now = Instant::now();
-    let until = now + deadline.saturating_duration_since(now) / 2;
-    while node.may_get_room() && Instant::now() < until {
-        tokio::time::sleep(ROOM_LOOK).await;
-    }
-    if node.is_disk_full() {
-        Err(no_room())
-    } else {
-        Ok(())
-    }
-}
 
 /// The renewals and logins that may still use the reserve. They are counted apart, so that renewals block no login.
 #[derive(Debug)]
-pub(crate) struct Reserve {
+pub(super) struct Reserve {
     renewals: Mutex<Allowance>,
     logins: Mutex<Allowance>,
 }
@@ -77,24 +52,23 @@ impl Allowance {
 }
 
 impl Reserve {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             renewals: Allowance::new(RENEWALS_MAX),
             logins: Allowance::new(LOGINS_MAX),
         }
     }
 
-    /// Checks that a command may use the reserve of a full disk, and counts it.
-    pub(crate) fn admit(&self, command: &Command) -> Result<(), Error> {
-        match command.facts().space {
-            Space::Frees => Ok(()),
+    /// Counts a renewal or a login. New data gets nothing of the reserve: it waits for space.
+    pub(super) fn take(&self, space: Space) -> Result<(), Error> {
+        match space {
+            Space::Frees | Space::Adds => Ok(()),
             Space::Renews if self.renewals.lock().take() => Ok(()),
             Space::LogsIn if self.logins.lock().take() => Ok(()),
             Space::Renews | Space::LogsIn => {
-                let message = "the disk of this node is full, and its reserve for renewals and logins is used up: use another node";
+                let message = "a disk is full, and the reserve of this node for renewals and logins is used up: use another node";
                 Err(Error::new(ErrorKind::Overloaded, message).with("reason", "disk_reserve".to_owned()))
             }
-            Space::Adds => Err(no_room()),
         }
     }
 }
@@ -102,7 +76,7 @@ impl Reserve {
 #[cfg(test)]
 mod tests {
     use concord_core::{
-        IdempotencyKey, Key, Keys, LeaseId, Lifetime, Operation, PolicyChange, TouchItem, Txn,
+        Command, IdempotencyKey, Key, Keys, LeaseId, Lifetime, Operation, PolicyChange, TouchItem, Txn,
     };
 
     use super::*;
@@ -157,12 +131,12 @@ mod tests {
         let login = Command::EditPolicy(PolicyChange::unjudged(Vec::new()));
         let admitted = |command: &Command| {
             (0..100_000)
-                .take_while(|_| reserve.admit(command).is_ok())
+                .take_while(|_| reserve.take(command.facts().space).is_ok())
                 .count()
         };
         assert_eq!(admitted(&Command::LeaseKeepAlive { lease }), 50_000);
         assert_eq!(admitted(&login), 5_000);
-        assert!(reserve.admit(&Command::LeaseRevoke { lease }).is_ok());
+        assert!(reserve.take(Space::Frees).is_ok());
         tokio::time::advance(Duration::from_secs(3)).await;
         assert_eq!(admitted(&login), 3);
     }
