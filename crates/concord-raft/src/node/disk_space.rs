@@ -94,6 +94,14 @@ impl<M: Machine> Node<M> {
         let found_bytes = self.inner.engine.snapshots.space_found_bytes();
         let free_bytes = measured_bytes.into_iter().chain(found_bytes).min()?;
         let total_bytes = free_bytes.saturating_add(kept_bytes);
+        if log.is_blocked() {
+            return Some(DiskSpace {
+                free_bytes: 0,
+                total_bytes,
+                snapshot_bytes_max: 0,
+                excess_bytes: u64::MAX,
+            });
+        }
         // After the snapshot, the disk must have space for the next one, the next segment and the reserve.
         let log_bytes =
             log.uncovered_bytes(backlog.applied_index()) + log.aim_bytes() + backlog.sizes().reserve_bytes();

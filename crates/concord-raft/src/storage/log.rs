@@ -141,6 +141,11 @@ impl LogHandle {
         self.shared.is_full()
     }
 
+    /// Returns whether the writer waits for space. Only other files can then give it some.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.shared.is_blocked.load(std::sync::atomic::Ordering::Acquire)
+    }
+
     /// Checks that all segments are still in the directory: see [`LogHandle::loss`]. Blocks.
     pub(crate) fn find_segments(&self) -> Result<(), StorageError> {
         self.shared.find_segments()
@@ -154,8 +159,7 @@ impl LogHandle {
 
     /// Fails the requests that wait for a lost segment or for space, so that consensus can stop.
     pub(crate) fn abandon_waiting(&self) {
-        let waits_for_space = self.is_full() && self.busy_for() >= SPACE_PAUSE;
-        if self.loss().is_some() || waits_for_space {
+        if self.loss().is_some() || self.is_blocked() {
             self.shared.close();
         }
     }

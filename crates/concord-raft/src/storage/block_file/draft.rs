@@ -10,6 +10,8 @@ use crate::storage_error::StorageError;
 
 /// Dirty pages are flushed after this many bytes. The final sync, and the log's syncs meanwhile, are then short.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;
+/// How exactly the space on a full disk is measured.
+const MEASURED_BYTES: usize = 32 << 10;
 
 /// A file with a temporary name. It is removed if it is dropped before it is complete.
 #[derive(Debug)]
@@ -63,6 +65,22 @@ impl Draft {
         } else {
             Ok(())
         }
+    }
+
+    /// Does the same. If the disk is full, the offset in the error is the space that the file has found.
+    pub(crate) fn append_or_measure(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
+        let begin = self.offset;
+        let mut appended = self.append(bytes);
+        if let Err(StorageError::Full { offset, .. }) = &mut appended {
+            *offset = begin;
+            for piece in bytes.chunks(MEASURED_BYTES) {
+                if self.file.write_all_at(piece, *offset).is_err() {
+                    break;
+                }
+                *offset += piece.len() as u64;
+            }
+        }
+        appended
     }
 
     fn sync(&mut self) -> Result<(), StorageError> {

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -86,6 +87,8 @@ impl Maker {
         if made.is_ok() {
             self.shared.note_ready(bytes);
         }
+        let is_blocked = matches!(wanted.need, Need::Now) && made.as_ref().is_err_and(StorageError::is_full);
+        self.shared.is_blocked.store(is_blocked, Ordering::Release);
         match (&made, wanted.need) {
             (Err(error), _) if error.is_full() => self.shared.note_space(Some(error)),
             (Ok(_), Need::Ahead { .. }) => self.shared.note_space(None),
@@ -268,6 +271,7 @@ impl Preallocator {
         }
         // Each of several segments can stay half empty.
         let room = maker.check_room(wanted, 2 * segment::bytes_for(bytes) + segment::FIRST_BYTES);
+        maker.shared.is_blocked.store(room.is_err(), Ordering::Release);
         room.inspect_err(|error| maker.shared.note_space(Some(error)))
             .is_ok()
     }
@@ -502,7 +506,7 @@ fn run(maker: &Maker, jobs: &Receiver<Job>, done: &Sender<Result<Segment, Storag
 #[cfg(test)]
 mod tests {
     use std::path::Path;
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::atomic::AtomicUsize;
 
     use tracing::{Event, Level, Subscriber};
     use tracing_subscriber::Layer;

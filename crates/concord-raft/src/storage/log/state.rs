@@ -28,6 +28,8 @@ pub(super) struct Shared {
     health: watch::Sender<LogHealth>,
     /// Whether the disk is full, as in `health`. Checked for every write.
     is_full: AtomicBool,
+    /// Whether the writer waits for a segment that does not fit. Purges wait behind it, so no snapshot frees the log.
+    pub(super) is_blocked: AtomicBool,
     closing: AtomicBool,
     /// A segment that is no longer in the directory. Nothing is acknowledged meanwhile (I12).
     lost: Mutex<Option<PathBuf>>,
@@ -59,6 +61,7 @@ impl Shared {
             failure: OnceLock::new(),
             health,
             is_full: AtomicBool::new(false),
+            is_blocked: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             lost: Mutex::default(),
             is_lost: AtomicBool::new(false),

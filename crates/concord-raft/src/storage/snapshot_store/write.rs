@@ -38,7 +38,7 @@ impl SnapshotWriter {
         // A buffer that is kept would keep the size of the largest value.
         let mut buffer = Vec::new();
         self.blocks.chunk(chunk, &mut buffer)?;
-        self.draft.append(&buffer)
+        self.draft.append_or_measure(&buffer)
     }
 
     /// Completes the snapshot: syncs the file and gives it its final name. Durable when this returns.
@@ -75,7 +75,7 @@ impl SnapshotReceiver {
     ///
     /// [`StorageError::Full`] or [`StorageError::Io`].
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
-        self.draft.append(bytes)
+        self.draft.append_or_measure(bytes)
     }
 
     /// Returns how many bytes have arrived.
