@@ -65,6 +65,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     let retention = engine.backlog.retention();
     let (mut alarm, mut review) = (DeadlineTimer::default(), Instant::now());
     let mut arrears = Arrears::default();
+    let mut state_bytes = 0;
     loop {
         tokio::select! {
             biased;
@@ -83,6 +84,11 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         inner.follow_state();
         let is_shrinking = inner.shrink_files();
         let is_full = engine.is_disk_full();
+        let bytes_before = std::mem::replace(&mut state_bytes, engine.backlog.state_bytes());
+        if is_full && state_bytes < bytes_before {
+            // The snapshot may fit now, and a write may wait for it.
+            engine.backlog.hurry();
+        }
         let is_due = engine.backlog.is_due() || is_full && engine.backlog.bytes() > 0;
         let needs = inner.needs();
         review = began

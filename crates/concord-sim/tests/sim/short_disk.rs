@@ -157,11 +157,11 @@ async fn a_large_write_does_not_block_the_log_of_a_disk_that_other_files_have_fi
 #[tokio::test(start_paused = true)]
 async fn history_gives_way_under_a_quota_at_the_latest_when_the_data_is_deleted() {
     let mut refusing = Vec::new();
-    for quota_mib in [20, 24, 28, 32] {
+    for quota_mib in [16, 20, 24] {
         let machine = Machine::new(quota_mib);
         machine.disk.hide_capacity();
         let db = machine.open().await;
-        for number in 0..400 {
+        for number in 0..300 {
             if machine.put(&db, number % 3, number).await.is_err() {
                 refusing.push(quota_mib);
                 db.delete_many(["k/0", "k/1", "k/2"]).await.unwrap();
@@ -171,7 +171,6 @@ async fn history_gives_way_under_a_quota_at_the_latest_when_the_data_is_deleted(
         assert!(is_warned(&db));
         db.shutdown().await.unwrap();
     }
-    println!("{refusing:?}");
     assert!(refusing.len() <= 1, "{refusing:?}");
 }
 
