@@ -1,8 +1,12 @@
 //! Settings that affect apply. They are replicated state, not the configuration of a node: replicas with
 //! different limits would diverge.
 
+mod disks;
 mod limit;
 
+#[doc(hidden)]
+pub use self::disks::DiskReport;
+pub(crate) use self::disks::Disks;
 pub use self::limit::LimitChange;
 pub(crate) use self::limit::{BeforeFall, StoreLimit};
 use crate::ids::Millis;
