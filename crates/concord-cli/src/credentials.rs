@@ -49,7 +49,10 @@ pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, 
     let Some(user) = args.login.user.as_deref().or(named) else {
         return match args.login.password_file {
             Some(_) => Err(CliError::Usage("`--password-file` needs `--user`".to_owned())),
-            None => Ok(client),
+            None => Ok(match &args.token_file {
+                Some(path) => client.with_token_file(path),
+                None => client,
+            }),
         };
     };
     let password = match (&args.login.password_file, password) {

@@ -21,6 +21,7 @@ use concord_kv::interface::directory::{
 use concord_kv::{Concord, Config, Secret};
 use concord_remote::http::Client;
 use futures::FutureExt as _;
+use zeroize::Zeroizing;
 
 pub(crate) use self::opener::opener_of;
 use crate::args::{AcceptMoveArgs, ClientArgs, Command, ConsoleArgs, Output};
@@ -59,7 +60,7 @@ impl Directory {
         timeout: Duration,
         token_file: Option<&Path>,
     ) -> Result<Self, CliError> {
-        let token = input::token(token_file)?;
+        let token = token(token_file)?;
         let timeout = timeout.min(concord_kv::limits::REQUEST_TIMEOUT_MAX);
         // A command blocks on its input and output. If it is the owner, its guests must not wait for that.
         let mut config = Config::at(path).request_timeout(timeout).own_thread();
@@ -170,6 +171,16 @@ impl Directory {
     }
 }
 
+/// Returns the token of a command. Without one, it has all permissions, so an empty file must not count as none.
+fn token(file: Option<&Path>) -> Result<Option<Zeroizing<String>>, CliError> {
+    let token = input::token(file)?;
+    if let (Some(path), None) = (file, &token) {
+        let message = format!("{} has no token: correct the file, or omit `--token-file`", path.display());
+        return Err(CliError::request("unauthorized", &message));
+    }
+    Ok(token)
+}
+
 fn file_in(variable: &str) -> Option<PathBuf> {
     let resolved = concord_input::path::resolve(&std::env::var(variable).ok()?, Origin::Variable);
     Some(PathBuf::from(resolved.ok()?.path)).filter(|path| path.is_file())
@@ -202,7 +213,7 @@ pub(crate) fn audit_secret_file(path: &Path) -> Option<PathBuf> {
 
 /// Checks that the token of a command, if it has one, may read the audit log of a directory.
 pub(crate) async fn check_auditor(path: &Path, args: &ClientArgs) -> Result<(), CliError> {
-    if input::token(args.token_file.as_deref())?.is_none() {
+    if token(args.token_file.as_deref())?.is_none() {
         return Ok(());
     }
     let directory = Directory::open(path, Opener::Inspect, args.timeout, args.token_file.as_deref()).await?;

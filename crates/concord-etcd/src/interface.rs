@@ -67,6 +67,12 @@ impl Interface for Etcd {
         advertise.map_or(Ok(()), |address| check_address("etcd.advertise", address))
     }
 
+    fn with_resolved_paths(&self) -> Option<Arc<dyn Interface>> {
+        let mut resolved = self.clone();
+        resolved.config.http.resolve_paths();
+        Some(Arc::new(resolved))
+    }
+
     fn warnings(&self, config: &Config) -> Vec<String> {
         let places = Place::all(&self.config).unwrap_or_default();
         let for_clients = places.iter().filter(|place| place.has_services);

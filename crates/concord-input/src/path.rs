@@ -27,6 +27,18 @@ pub struct Resolved {
 #[error("has {0}: correct the path, or create it first if this is its name")]
 pub struct UnclearPath(String);
 
+/// Makes a path independent of the working directory, which any thread of the process may change. Follows no link. Blocks.
+///
+/// The path stays relative if this user may not search the parents of the working directory, because nothing else leads there.
+pub fn make_absolute(path: &mut PathBuf) {
+    if path.is_absolute() || std::env::current_dir().and_then(std::fs::metadata).is_err() {
+        return;
+    }
+    if let Ok(absolute) = std::path::absolute(&path) {
+        *path = absolute;
+    }
+}
+
 /// Returns the [clean] value, with the home directory in place of `~` or `$HOME` at its start. Blocks.
 ///
 /// # Errors

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use crate::endpoint_order::EndpointOrder;
 use crate::failover::{Failover, Failure, TIMEOUT_MAX, WAY_MAX, node_timeout, sending};
+use crate::link::TokenVersion;
 use crate::observed::Observed;
 use crate::socket::SocketLink;
 use crate::{Attempt, ClientError, Delivery, Link};
@@ -69,6 +70,7 @@ pub struct Answers {
     deliveries: Deliveries,
     /// [`Calls::cluster_changes`] before the watch was opened.
     cluster_changes: u64,
+    token_version: Option<TokenVersion>,
 }
 
 /// The shortest timeout of a call that waits without a timer at first.
@@ -113,15 +115,21 @@ impl Calls {
         let RemoteConfig {
             endpoints,
             token,
+            token_file,
             tls,
             timeout,
         } = config;
-        Ok(Self::new(Client::secured(
-            endpoints,
-            timeout,
-            &tls,
-            token.as_deref(),
-        )?))
+        let Some(path) = token_file else {
+            return Ok(Self::new(Client::secured(endpoints, timeout, &tls, token.as_deref())?));
+        };
+        let unusable = |reason: String| Error::invalid_request(format!("{} {reason}", path.display()));
+        let token = concord_input::secret::read_credential(&path);
+        let token = token.map_err(|error| unusable(format!("cannot be read: {error}")))?;
+        if token.is_empty() {
+            return Err(unusable("has no token".to_owned()));
+        }
+        let client = Client::secured(endpoints, timeout, &tls, Some(token.as_str()))?;
+        Ok(Self::new(client.with_token_file(&path)))
     }
 
     /// Sends the calls over another link than HTTP. The endpoints are only names for errors.
@@ -246,6 +254,8 @@ impl Calls {
     /// The error of the node, or why none has answered. Only `outcome_unknown` may have written.
     pub async fn call(&self, call: Bytes, effect: Effect, timeout: Duration) -> Result<Bytes, Error> {
         let began = Instant::now();
+        #[cfg(feature = "http")]
+        let token_version = self.token_version();
         // Most calls succeed on the last endpoint within a moment. Their timers and failover would cost more than the rest.
         #[cfg(feature = "http")]
         let sent = match self.send_prompt(&call, effect, timeout, began) {
@@ -257,7 +267,7 @@ impl Calls {
                     self.shared.observed.saw(revision);
                     return Ok(answer);
                 }
-                step => Some((at, Step::deliveries(step.ok()))),
+                step => Some((at, (Step::deliveries(step.ok()), token_version))),
             },
             None => None,
         };
@@ -292,6 +302,15 @@ impl Calls {
         Some((at, link.send_prompt(attempt, now)?))
     }
 
+    /// Returns the version of the token that the next attempt sends. `None` if no file can renew that token.
+    fn token_version(&self) -> Option<TokenVersion> {
+        #[cfg(feature = "http")]
+        if let (Some(http), None) = (&self.shared.http, &self.token) {
+            return Some(http.client().token_version());
+        }
+        None
+    }
+
     fn attempt(&self, endpoint: usize, call: &Bytes, effect: Effect, patience: Duration) -> Attempt {
         Attempt {
             endpoint,
@@ -310,6 +329,7 @@ impl Calls {
     /// Those of [`Calls::call`].
     pub async fn open(&self, call: Bytes, timeout: Duration) -> Result<(Bytes, Answers), Error> {
         let cluster_changes = self.cluster_changes();
+        let token_version = self.token_version();
         let (first, endpoint, deliveries) = self.send(call, Effect::Reads, timeout, true, None).await?;
         let shared = Arc::clone(&self.shared);
         Ok((
@@ -319,6 +339,7 @@ impl Calls {
                 endpoint,
                 deliveries,
                 cluster_changes,
+                token_version,
             },
         ))
     }
@@ -330,7 +351,7 @@ impl Calls {
         effect: Effect,
         timeout: Duration,
         is_watch: bool,
-        sent: Option<(usize, Deliveries)>,
+        sent: Option<(usize, (Deliveries, Option<TokenVersion>))>,
     ) -> Result<(Bytes, usize, Deliveries), Error> {
         let failover = &Failover {
             is_write: effect != Effect::Reads,
@@ -346,26 +367,30 @@ impl Calls {
         let open = &AtomicUsize::new(usize::from(first.is_some()));
         let (sent, call) = (&Mutex::new(sent), &call);
         let attempt = |endpoint| async move {
-            let patience = patience(call, effect, failover.left());
-            let sent = sent.lock().take();
-            let mut deliveries = sent.unwrap_or_else(|| {
-                open.fetch_add(1, Ordering::Relaxed);
-                self.shared.link.send(Attempt {
-                    is_watch,
-                    ..self.attempt(endpoint, call, effect, patience)
-                })
-            });
-            let answer = self
-                .shared
-                .next(endpoint, &mut deliveries, patience, failover.is_write)
-                .await;
-            if answer
-                .as_ref()
-                .is_err_and(|failure| !failure.error.may_have_happened())
-            {
-                open.fetch_sub(1, Ordering::Relaxed);
+            loop {
+                let patience = patience(call, effect, failover.left());
+                let sent = sent.lock().take();
+                let (mut deliveries, token_version) = sent.unwrap_or_else(|| {
+                    open.fetch_add(1, Ordering::Relaxed);
+                    let token_version = self.token_version();
+                    let attempt = Attempt {
+                        is_watch,
+                        ..self.attempt(endpoint, call, effect, patience)
+                    };
+                    (self.shared.link.send(attempt), token_version)
+                });
+                let next = self.shared.next(endpoint, &mut deliveries, patience, failover.is_write);
+                let failure = match next.await {
+                    Ok(answer) => return Ok((answer, endpoint, deliveries)),
+                    Err(failure) => failure,
+                };
+                if !failure.error.may_have_happened() {
+                    open.fetch_sub(1, Ordering::Relaxed);
+                }
+                if failover.left().is_zero() || !self.shared.has_newer_token(&failure.error, token_version) {
+                    return Err(failure);
+                }
             }
-            Ok((answer?, endpoint, deliveries))
         };
         tokio::select! {
             biased;
@@ -403,6 +428,18 @@ impl Shared {
             is_closed: AtomicBool::default(),
             closing: Notify::new(),
         }
+    }
+
+    /// Returns whether `error` refuses a token that its file no longer has.
+    #[cfg(feature = "http")]
+    fn has_newer_token(&self, error: &ClientError, sent: Option<TokenVersion>) -> bool {
+        let mut both = self.http.iter().zip(sent);
+        both.any(|(http, sent)| http.client().has_newer_token(error, sent))
+    }
+
+    #[cfg(not(feature = "http"))]
+    const fn has_newer_token(&self, _: &ClientError, _: Option<TokenVersion>) -> bool {
+        false
     }
 
     /// Completes when the handle is closed.
@@ -474,8 +511,8 @@ impl Answers {
     ///
     /// # Errors
     ///
-    /// The error that has ended the watch; `not_ready` if the connection has ended or was silent for `silence`; that
-    /// of [`Calls::check_cluster`].
+    /// The error that has ended the watch; `not_ready` if the connection has ended or was silent for `silence`, or if
+    /// the token was renewed; that of [`Calls::check_cluster`].
     pub async fn next(&mut self, silence: Duration) -> Result<Bytes, Error> {
         let failure = tokio::select! {
             biased;
@@ -490,6 +527,10 @@ impl Answers {
             self.shared.order.fell_silent(self.endpoint);
         }
         let stopped = || Error::new(ErrorKind::NotReady, failure.error.to_string());
+        // The caller opens the watch again, and so sends the new token.
+        if self.shared.has_newer_token(&failure.error, self.token_version) {
+            return Err(stopped());
+        }
         Err(failure.reported.unwrap_or_else(stopped))
     }
 }

@@ -1,6 +1,7 @@
 //! The settings of a remote handle.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::http::ClientTls;
@@ -11,6 +12,7 @@ use crate::http::ClientTls;
 pub struct RemoteConfig {
     pub(crate) endpoints: Vec<String>,
     pub(crate) token: Option<String>,
+    pub(crate) token_file: Option<PathBuf>,
     pub(crate) tls: ClientTls,
     pub(crate) timeout: Duration,
 }
@@ -24,6 +26,7 @@ impl RemoteConfig {
                 .map(|text| text.as_ref().to_owned())
                 .collect(),
             token: None,
+            token_file: None,
             tls: ClientTls::default(),
             timeout: Duration::from_secs(10),
         }
@@ -32,10 +35,19 @@ impl RemoteConfig {
     /// Sets the secret of a token.
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = Some(token.into());
+        self.token_file = None;
         self
     }
 
-    /// Sets the authorities and the certificate of this client.
+    /// Takes the secret of a token from a file instead. After `unauthorized`, the handle reads the file again, and repeats
+    /// the call if it has another secret. So the handle outlives the rotation of its token.
+    pub fn token_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.token_file = Some(path.into());
+        self.token = None;
+        self
+    }
+
+    /// Sets the authorities and the certificate of this client. Each new connection uses the present files.
     pub fn tls(mut self, tls: ClientTls) -> Self {
         self.tls = tls;
         self

@@ -28,6 +28,7 @@ mod send;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod token_file;
 mod upload;
 
 use std::collections::HashMap;

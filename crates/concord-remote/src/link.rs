@@ -79,3 +79,6 @@ pub(crate) fn system_random(bytes: &mut [u8]) -> Result<(), Error> {
     getrandom::fill(bytes)
         .map_err(|_| Error::new(ErrorKind::Unsupported, "the system provides no random bytes"))
 }
+
+/// Counts how often the token in the file of a client has changed.
+pub(crate) type TokenVersion = u64;

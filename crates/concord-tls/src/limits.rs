@@ -15,7 +15,7 @@ pub const LOG_WINDOW_MAX: Duration = Duration::from_secs(3_600);
 /// The largest file of certificates or a key.
 pub const PEM_BYTES_MAX: u64 = concord_input::limits::FILE_BYTES_MAX;
 
-/// The number of days before the expiry of a certificate from which Concord warns.
+/// The number of days before the expiry of a certificate from which Concord warns, within the last third of its life.
 pub const CERTIFICATE_WARNING_DAYS: i64 = 30;
 
 /// How long a rejected client or peer may take to read the reason.

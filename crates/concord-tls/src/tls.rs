@@ -18,6 +18,7 @@ mod certificate;
 mod files;
 mod policy;
 mod reasons;
+mod renewal;
 mod rules;
 mod stream;
 mod trusted;
@@ -39,13 +40,13 @@ pub use self::authority::{Authority, NamePart};
 pub use self::certificate::{CLUSTER_URI, CertificateFacts, NODE_URI, UnfitCertificate};
 use self::files::PemFile;
 pub use self::files::TlsError;
-use self::policy::{Identity, Origin};
+use self::policy::{Identity, Origin, SYSTEM};
 pub use self::rules::TlsRules;
 pub use self::stream::{
     ALERT_RECORD, HANDSHAKE_RECORD, TlsFailure, TlsServerStream, is_peers_end, is_refused, words,
 };
 use self::verify::{Side, Verifier};
-use crate::limits::{CERTIFICATE_WARNING_DAYS, LOG_REASONS_MAX};
+use crate::limits::LOG_REASONS_MAX;
 use crate::log_window::LogWindow;
 
 /// The certificate files of a listener.
@@ -310,7 +311,7 @@ impl TlsStatus {
             let left = facts.days_left(now);
             if left < 0 {
                 warnings.push(format!("the {what} has expired"));
-            } else if left < CERTIFICATE_WARNING_DAYS {
+            } else if facts.expires_soon(now) {
                 warnings.push(format!("the {what} expires in {}", counted(left, "day")));
             }
         }
@@ -448,31 +449,18 @@ pub enum Trust<'a> {
 }
 
 /// Returns the configuration of a client. It always verifies its servers, and presents a certificate if `identity` has
-/// one (certificate and key file). Blocks.
+/// one (certificate and key file). Each new connection uses the present content of the files. Blocks.
 ///
 /// # Errors
 ///
 /// Those of [`Tls::open`].
 pub fn client_config(trust: Trust<'_>, identity: Option<(&Path, &Path)>) -> Result<ClientConfig, TlsError> {
-    let (trusted, ca) = match trust {
-        Trust::File(path) => {
-            let file = PemFile::read(path)?;
-            policy::authorities(&file)?;
-            (
-                file.certificates()?.into_iter().map(|(_, one)| one).collect(),
-                path,
-            )
-        }
-        Trust::Authorities(certificates) => (certificates, Path::new("the system's certificate authorities")),
+    let servers = match trust {
+        Trust::File(path) => Some(renewal::authorities(path)?),
+        Trust::Authorities(certificates) => policy::named_servers(certificates, Path::new(SYSTEM))?,
     };
-    let shown = identity
-        .map(|(certificate, key)| {
-            let read = Identity::new(&PemFile::read(certificate)?, &PemFile::read_private(key)?)?;
-            Ok((read, Origin { certificate, key }))
-        })
-        .transpose()?;
-    let shown = shown.as_ref().map(|(identity, origin)| (identity, *origin));
-    policy::named_client(trusted, ca, shown)
+    let shown = identity.map(|(certificate, key)| renewal::identity(certificate, key));
+    policy::named_client(servers, shown.transpose()?)
 }
 
 /// Returns the facts of all certificates in a PEM file, in their order. Blocks.

@@ -24,7 +24,7 @@ const OURS: [(&str, &[&str]); 29] = [
     ),
     (
         "concord-remote",
-        &["concord-api", "concord-core", "concord-dns", "concord-tls"],
+        &["concord-api", "concord-core", "concord-dns", "concord-input", "concord-tls"],
     ),
     (
         "concord-handle",

@@ -75,6 +75,12 @@ impl Interface for Http {
         check_metrics(self, config)
     }
 
+    fn with_resolved_paths(&self) -> Option<Arc<dyn Interface>> {
+        let mut resolved = self.clone();
+        resolved.http.as_mut()?.resolve_paths();
+        Some(Arc::new(resolved))
+    }
+
     fn warnings(&self, config: &Config) -> Vec<String> {
         let http = self.http.as_ref();
         let exposed = http.and_then(|http| exposure(http).warning("HTTP", config));

@@ -39,7 +39,8 @@ impl FileSocket {
         }
         let socket = UnixListener::bind(path)?;
         Ok(Self {
-            file: File(path.into()),
+            // The working directory may change, and another one may have a file of this name.
+            file: File(std::path::absolute(path)?),
             socket,
         })
     }

@@ -24,6 +24,7 @@ mod founder;
 mod gossip;
 mod http;
 pub(crate) mod interface;
+mod paths;
 mod role;
 mod second_secret;
 mod sizes;
@@ -107,6 +108,7 @@ pub struct Config {
     /// The profile, which selects the defaults.
     pub profile: Profile,
     /// The directory of the log, the snapshots and the node's identity. Only one node can use it at a time.
+    /// `Concord::open` resolves this and all other relative paths once.
     pub data_dir: PathBuf,
     /// The id of this node in its cluster, 1 or more. `None`: the node generates one at its first start. The id is
     /// stored with the data: a later start may omit it, but not change it.

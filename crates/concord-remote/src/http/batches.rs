@@ -117,6 +117,10 @@ impl HttpLink {
         }
     }
 
+    pub(crate) const fn client(&self) -> &Client {
+        &self.client
+    }
+
     pub(crate) fn observed(&self) -> Arc<Observed> {
         Arc::clone(&self.observed)
     }

@@ -14,6 +14,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::error::TIMED_OUT;
+use super::token_file::TokenFile;
 use super::{Client, ClientError, Effect, Request, TIMEOUT_MAX, receive};
 
 const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
@@ -21,11 +22,12 @@ const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
 #[derive(Clone)]
 pub(super) enum Credentials {
     Token(Option<Token>),
+    File(Arc<TokenFile>),
     Password(Arc<User>),
 }
 
 /// A token in the forms of both headers.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct Token {
     bearer: HeaderValue,
     key: HeaderValue,
@@ -56,7 +58,7 @@ impl Credentials {
 }
 
 impl Token {
-    fn new(token: &str) -> Result<Self, ClientError> {
+    pub(super) fn new(token: &str) -> Result<Self, ClientError> {
         let hidden = |text: &str| {
             let mut value = HeaderValue::from_str(text).map_err(|_| ClientError::BadToken)?;
             // Hides the token when the request is printed.
@@ -105,6 +107,7 @@ impl Client {
         Ok(match (other, &self.credentials) {
             (Some(token), _) => self.headers(endpoint, Some(&Token::new(token)?)),
             (None, Credentials::Token(token)) => self.headers(endpoint, token.as_ref()),
+            (None, Credentials::File(file)) => self.headers(endpoint, file.token().as_ref()),
             (None, Credentials::Password(user)) => {
                 // Boxed, so that the future of every request stays small.
                 let token = Box::pin(self.token_of(user, endpoint, limit)).await?;

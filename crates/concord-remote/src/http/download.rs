@@ -33,7 +33,8 @@ impl Client {
         self.find(deadline).await?;
         let mut failure: Option<ClientError> = None;
         for endpoint in self.in_order() {
-            match self.begin(endpoint, request, deadline).await {
+            let begin = || self.begin(endpoint, request, deadline);
+            match self.with_present_token(begin).await {
                 Ok(download) => return Ok(download),
                 Err(error) if error.is_safe_elsewhere() && Instant::now() < deadline => {
                     failure = Some(match failure {

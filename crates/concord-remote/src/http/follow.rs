@@ -13,6 +13,7 @@ use super::error::ClientError;
 use super::request::{Effect, Request};
 use super::{ANSWER_BYTES_MAX, Answer, Client, WATCH_PROGRESS, refusal};
 use crate::failover::{PAUSE_FIRST, PAUSE_LAST};
+use crate::link::TokenVersion;
 
 /// How late a progress notification may be before the stream counts as broken.
 const DELAY_MAX: Duration = Duration::from_secs(3);
@@ -51,6 +52,7 @@ struct Connection {
     /// How many of these bytes were already searched for the end of an event.
     searched: usize,
     silence_max: Duration,
+    token_version: TokenVersion,
 }
 
 impl Client {
@@ -99,7 +101,8 @@ impl Follow {
             let error = match connection.event().await {
                 Ok(Some(event)) if event.name == "error" => {
                     let error = connection.refusal(event.data);
-                    if !error.is_safe_elsewhere() {
+                    let is_renewed = self.client.has_newer_token(&error, connection.token_version);
+                    if !is_renewed && !error.is_safe_elsewhere() {
                         return Err(error);
                     }
                     error
@@ -144,7 +147,9 @@ impl Follow {
         loop {
             let mut failure: Option<ClientError> = None;
             for others in (0..self.client.endpoints.len()).rev() {
-                match self.attempt(share(until, others)).await {
+                let attempt = || self.attempt(share(until, others));
+                let attempted = self.client.with_present_token(attempt).await;
+                match attempted {
                     Ok(connection) => return Ok(connection),
                     Err(error) if error.is_safe_elsewhere() => {
                         self.place = self.place.wrapping_add(1);
@@ -169,6 +174,7 @@ impl Follow {
         let endpoints = &self.client.endpoints;
         let at = self.place.checked_rem(endpoints.len()).unwrap_or_default();
         let endpoint = endpoints.get(at).cloned().unwrap_or_default();
+        let token_version = self.client.token_version();
         let credentials = self.client.prepare(&endpoint, &self.request, patience).await?;
         let mut request = self
             .request
@@ -193,6 +199,7 @@ impl Follow {
             received: Vec::new(),
             searched: 0,
             silence_max: self.silence_max,
+            token_version,
         })
     }
 }

@@ -51,7 +51,7 @@ impl Client {
             timeout: self.timeout,
             deadline,
         };
-        let attempt = |at: usize| async move {
+        let send = |at: usize| async move {
             let endpoint = self.endpoints.get(at).map(String::as_str).unwrap_or_default();
             let credentials = self.prepare(endpoint, request, failover.left()).await?;
             let left = failover.left();
@@ -62,8 +62,9 @@ impl Client {
             let sent = self.execute(sent).await;
             let response =
                 sent.map_err(|error| ClientError::transport(endpoint, &error, request.effect()))?;
-            Ok(receive(endpoint, response, request.effect(), request.takes_absence()).await?)
+            receive(endpoint, response, request.effect(), request.takes_absence()).await
         };
+        let attempt = |at: usize| async move { Ok(self.with_present_token(|| send(at)).await?) };
         let outcome = failover.run(&self.endpoint_order, None, attempt).await;
         outcome.map_err(|failure| failure.error)
     }

@@ -23,7 +23,8 @@ impl Client {
         self.find(Instant::now() + self.timeout.min(patience)).await?;
         let mut failure: Option<ClientError> = None;
         for endpoint in self.in_order() {
-            let error = match self.upload_to(endpoint, request, body(), patience).await {
+            let upload = || self.upload_to(endpoint, request, body(), patience);
+            let error = match self.with_present_token(upload).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };

@@ -10,6 +10,9 @@ use concord_core::ids::NodeId;
 use rustls::pki_types::CertificateDer;
 
 use super::authority::NamePart;
+use crate::limits::CERTIFICATE_WARNING_DAYS;
+
+const DAY_SECONDS: i64 = 86_400;
 
 /// The prefix of a node's name in a certificate, before the node id.
 pub const NODE_URI: &str = "concord://node/";
@@ -97,15 +100,22 @@ impl CertificateFacts {
 
     /// Returns the number of days until the certificate expires; negative if it has expired.
     pub fn days_left(&self, now: SystemTime) -> i64 {
-        const DAY_SECONDS: i64 = 86_400;
+        self.seconds_left(now).div_euclid(DAY_SECONDS)
+    }
+
+    /// Returns whether its renewal is overdue. A short-lived certificate is not renewed before the last third of its life.
+    pub(super) fn expires_soon(&self, now: SystemTime) -> bool {
+        let life_seconds = self.not_after.saturating_sub(self.not_before);
+        self.seconds_left(now) < (CERTIFICATE_WARNING_DAYS * DAY_SECONDS).min(life_seconds / 3)
+    }
+
+    fn seconds_left(&self, now: SystemTime) -> i64 {
         let now = now
             .duration_since(SystemTime::UNIX_EPOCH)
             .unwrap_or(Duration::ZERO)
             .as_secs();
-        let left = self
-            .not_after
-            .saturating_sub(i64::try_from(now).unwrap_or(i64::MAX));
-        left.div_euclid(DAY_SECONDS)
+        self.not_after
+            .saturating_sub(i64::try_from(now).unwrap_or(i64::MAX))
     }
 }
 
@@ -145,6 +155,7 @@ const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 /// The fields of a certificate that this module reads; see RFC 5280, section 4.1.
 struct Fields<'a> {
     serial: &'a [u8],
+    issuer: &'a [u8],
     validity: &'a [u8],
     subject: &'a [u8],
     /// All fields after the subject.
@@ -159,23 +170,43 @@ fn fields(mut der: &[u8]) -> Option<Fields<'_>> {
     }
     let serial = take(&mut body, INTEGER)?;
     take(&mut body, SEQUENCE)?;
-    take(&mut body, SEQUENCE)?;
     Some(Fields {
         serial,
+        issuer: take(&mut body, SEQUENCE)?,
         validity: take(&mut body, SEQUENCE)?,
         subject: take(&mut body, SEQUENCE)?,
         rest: body,
     })
 }
 
-/// Returns the serial number of a certificate.
-pub(super) fn serial(der: &[u8]) -> Option<&[u8]> {
-    fields(der).map(|fields| fields.serial)
+/// What names one certificate. A serial number is unique only for its issuer.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CertificateId {
+    /// The object identifiers and the values of the issuer's name.
+    issuer: Vec<(Vec<u8>, Vec<u8>)>,
+    serial: Vec<u8>,
 }
 
-/// Returns the serial numbers in a revocation list; see RFC 5280, section 5.1. webpki rejects lists of version 1, which
-/// `openssl ca -gencrl` writes unless it has a file for their numbers.
-pub(super) fn revoked_serials(mut der: &[u8]) -> Option<Vec<Vec<u8>>> {
+impl CertificateId {
+    pub(super) fn of(der: &[u8]) -> Option<Self> {
+        let fields = fields(der)?;
+        Self::new(fields.issuer, fields.serial)
+    }
+
+    /// Ignores the type of each text and its case, because tools write one name in several ways.
+    fn new(issuer: &[u8], serial: &[u8]) -> Option<Self> {
+        let parts = name_parts(issuer)?.into_iter();
+        let parts = parts.map(|(id, _, value)| (id.to_vec(), value.to_ascii_lowercase()));
+        Some(Self {
+            issuer: parts.collect(),
+            serial: serial.to_vec(),
+        })
+    }
+}
+
+/// Returns the certificates in a revocation list; see RFC 5280, section 5.1. The verifier of rustls cannot do this work: it
+/// rejects lists of version 1, which `openssl ca -gencrl` writes unless it has a file for their numbers.
+pub(super) fn revoked_certificates(mut der: &[u8]) -> Option<Vec<CertificateId>> {
     let mut list = take(&mut der, SEQUENCE).filter(|_| der.is_empty())?;
     let mut body = take(&mut list, SEQUENCE)?;
     if body.first() == Some(&INTEGER) {
@@ -183,19 +214,20 @@ pub(super) fn revoked_serials(mut der: &[u8]) -> Option<Vec<Vec<u8>>> {
     }
     // The algorithm, the issuer, and the times of this and the next update.
     take(&mut body, SEQUENCE)?;
-    take(&mut body, SEQUENCE)?;
+    let issuer = take(&mut body, SEQUENCE)?;
     take_time(&mut body)?;
     if matches!(body.first(), Some(&(UTC_TIME | GENERALIZED_TIME))) {
         take_time(&mut body)?;
     }
-    let mut serials = Vec::new();
+    let mut revoked = Vec::new();
     if body.first() == Some(&SEQUENCE) {
         let mut entries = take(&mut body, SEQUENCE)?;
         while !entries.is_empty() {
-            serials.push(take(&mut take(&mut entries, SEQUENCE)?, INTEGER)?.to_vec());
+            let serial = take(&mut take(&mut entries, SEQUENCE)?, INTEGER)?;
+            revoked.push(CertificateId::new(issuer, serial)?);
         }
     }
-    Some(serials)
+    Some(revoked)
 }
 
 /// Reads the validity, the common name and the hosts.

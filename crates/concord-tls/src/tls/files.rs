@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-use super::certificate::revoked_serials;
+use super::certificate::{CertificateId, revoked_certificates};
 
 /// Why TLS cannot be set up. Never contains a part of a key.
 #[derive(Debug, thiserror::Error)]
@@ -191,18 +191,18 @@ impl PemFile {
         Ok(certificates)
     }
 
-    /// Returns the serial numbers in all revocation lists. The file may also be one list as DER.
-    pub(super) fn revoked(&self) -> Result<BTreeSet<Vec<u8>>, TlsError> {
+    /// Returns the certificates in all revocation lists. The file may also be one list as DER.
+    pub(super) fn revoked(&self) -> Result<BTreeSet<CertificateId>, TlsError> {
         let sections = self.sections()?;
         let lists = sections.iter().filter(|section| section.kind == SectionKind::Crl);
         let mut lists: Vec<&[u8]> = lists.map(|section| section.der.as_slice()).collect();
         if lists.is_empty() {
             lists.push(&self.text);
         }
-        let serials: Option<Vec<_>> = lists.into_iter().map(revoked_serials).collect();
+        let revoked: Option<Vec<_>> = lists.into_iter().map(revoked_certificates).collect();
         let reason = "there is no valid revocation list in it: create one as `openssl ca -gencrl` does";
-        let serials = serials.ok_or_else(|| TlsError::unfit(&self.path, reason))?;
-        Ok(serials.into_iter().flatten().collect())
+        let revoked = revoked.ok_or_else(|| TlsError::unfit(&self.path, reason))?;
+        Ok(revoked.into_iter().flatten().collect())
     }
 
     /// Returns the private key.

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
@@ -30,6 +30,8 @@ const CLIENT_VERSIONS: &[&SupportedProtocolVersion] = &[&version::TLS13, &versio
 const PEER_VERSIONS: &[&SupportedProtocolVersion] = &[&version::TLS13];
 /// Distinguishes peer connections from other protocols on the same port.
 const PEER_ALPN: &[u8] = b"concord-peer/1";
+/// Stands for a file in errors.
+pub(super) const SYSTEM: &str = "the system's certificate authorities";
 
 /// Returns the crypto provider. Concord neither installs nor uses the default provider of the process: a library must
 /// not set it, and a second installation would panic.
@@ -239,32 +241,46 @@ fn forget_sessions(config: &mut ServerConfig) {
     config.send_tls13_tickets = 0;
 }
 
-/// Returns the configuration of a client that verifies the name of its server.
-pub(super) fn named_client(
+/// Returns the check of a server's name and authority. `None` if no authority is usable.
+pub(super) fn named_servers(
     trusted: Vec<CertificateDer<'static>>,
     ca: &Path,
-    identity: Option<(&Identity, Origin<'_>)>,
-) -> Result<ClientConfig, TlsError> {
-    let unfit = |reason: String| TlsError::unfit(ca, reason);
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(CLIENT_VERSIONS)
-        .map_err(|error| unfit(error.to_string()))?;
+) -> Result<Option<Arc<dyn ServerCertVerifier>>, TlsError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
-    // Both verify the name and the authority. Without an authority, every server is rejected.
-    let builder = if roots.is_empty() {
-        builder.with_root_certificates(roots)
-    } else {
-        let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
-        let inner: Arc<dyn ServerCertVerifier> = inner.map_err(|error| unfit(error.to_string()))?;
-        builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(OrTrusted { trusted, inner }))
-    };
-    match identity {
-        Some((identity, origin)) => builder
-            .with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())
-            .map_err(unusable(origin.key, origin.certificate)),
-        None => Ok(builder.with_no_client_auth()),
+    if roots.is_empty() {
+        return Ok(None);
     }
+    let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+    let inner: Arc<dyn ServerCertVerifier> = inner.map_err(|error| TlsError::unfit(ca, error.to_string()))?;
+    Ok(Some(Arc::new(OrTrusted { trusted, inner })))
+}
+
+/// Returns an identity in the form in which a client presents it.
+pub(super) fn certified(identity: Identity, origin: Origin<'_>) -> Result<Arc<CertifiedKey>, TlsError> {
+    let certified = CertifiedKey::from_der(identity.chain, identity.key, &provider());
+    certified
+        .map(Arc::new)
+        .map_err(unusable(origin.key, origin.certificate))
+}
+
+/// Returns the configuration of a client. Without a check of servers, it rejects every server.
+pub(super) fn named_client(
+    servers: Option<Arc<dyn ServerCertVerifier>>,
+    identity: Option<Arc<dyn ResolvesClientCert>>,
+) -> Result<ClientConfig, TlsError> {
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(CLIENT_VERSIONS)
+        .map_err(|error| TlsError::unfit(Path::new(SYSTEM), error.to_string()))?;
+    let builder = match servers {
+        Some(servers) => builder.dangerous().with_custom_certificate_verifier(servers),
+        None => builder.with_root_certificates(RootCertStore::empty()),
+    };
+    let Some(identity) = identity else {
+        return Ok(builder.with_no_client_auth());
+    };
+    let mut config = builder.with_client_cert_resolver(identity);
+    // A resumed session would keep the former certificate.
+    config.resumption = Resumption::disabled();
+    Ok(config)
 }

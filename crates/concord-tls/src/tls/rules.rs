@@ -25,7 +25,7 @@ pub struct TlsRules {
     pub client_names: Vec<String>,
     /// The hosts of which the certificate of a client must be valid for one. Empty: any.
     pub client_hosts: Vec<String>,
-    /// A file with revocation lists, as PEM or DER. A chain with one of their serial numbers is rejected.
+    /// A file with revocation lists, as PEM or DER. A chain with a certificate that its issuer has listed is rejected.
     pub revocations: Option<PathBuf>,
     /// The certificate for outgoing connections to peers. With it, no certificate of a peer needs both uses.
     pub outgoing_certificate: Option<PathBuf>,

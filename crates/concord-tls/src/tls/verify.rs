@@ -19,7 +19,7 @@ use rustls::{
 };
 
 use super::TlsPurpose;
-use super::certificate::{self, CertificateFacts, UnfitCertificate};
+use super::certificate::{CertificateFacts, CertificateId, UnfitCertificate};
 use super::files::{PemFile, TlsError};
 use super::policy::{authorities, provider};
 use super::rules::TlsRules;
@@ -62,8 +62,7 @@ pub(super) struct Verifier {
     purpose: TlsPurpose,
     /// `None`: any issuer is accepted, because [`TlsRules::ca_required`] is off.
     authorities: Option<Authorities>,
-    /// The serial numbers of revoked certificates.
-    revoked: BTreeSet<Vec<u8>>,
+    revoked: BTreeSet<CertificateId>,
     rules: TlsRules,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -117,8 +116,7 @@ impl Verifier {
                 return Err(error);
             }
         }
-        let is_revoked =
-            |one: &[u8]| certificate::serial(one).is_some_and(|serial| self.revoked.contains(serial));
+        let is_revoked = |one: &[u8]| CertificateId::of(one).is_some_and(|id| self.revoked.contains(&id));
         if is_revoked(own) || between.iter().any(|one| is_revoked(one)) {
             return Err(CertificateError::Revoked.into());
         }

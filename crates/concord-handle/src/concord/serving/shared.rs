@@ -205,10 +205,12 @@ pub(in crate::concord) fn open(config: Config) -> BoxFuture<'static, Result<Conc
 /// Boxed, so that it is compiled only in this crate.
 #[inline(never)]
 fn open_as(
-    config: Config,
+    mut config: Config,
     opener: Opener,
     client: Option<Client>,
 ) -> BoxFuture<'static, Result<Opened, OpenError>> {
+    // A guest may take the directory over much later.
+    config.resolve_paths();
     let has_own_thread = config.own_thread;
     let start = async move {
         if !os::HAS_SOCKETS {

@@ -31,6 +31,12 @@ pub trait Interface: fmt::Debug + Send + Sync {
     /// Names the setting whose file is unusable.
     fn certificates(&self) -> Result<Option<(&'static str, Tls)>, ConfigError>;
 
+    /// Returns this interface with absolute paths. `None` if it has no paths. Blocks.
+    #[doc(hidden)]
+    fn with_resolved_paths(&self) -> Option<Arc<dyn Interface>> {
+        None
+    }
+
     /// Binds the addresses of the interface. This happens before the node writes anything, so an address in use leaves
     /// no incomplete data directory.
     fn bind(&self) -> BoxFuture<'_, Result<Box<dyn Bound>, OpenError>>;

@@ -43,9 +43,20 @@ impl Fence {
 
     /// Checks that a path does not lead into a new directory of the same name. Open files stay in the old one.
     fn check_directory(&self) -> io::Result<()> {
-        match self.may_outlive_directory && self.presence.get().is_some_and(Presence::is_replaced) {
+        let Some(presence) = self.presence.get() else {
+            return Ok(());
+        };
+        if !presence.is_replaced() {
+            return Ok(());
+        }
+        let reason = "the data directory was deleted or replaced";
+        if self.may_outlive_directory {
+            return Err(io::Error::other(reason));
+        }
+        // Any other node treats the files of another store like its own missing ones, and continues when those are back.
+        match presence.has_path() {
+            true => Err(io::Error::new(io::ErrorKind::NotFound, reason)),
             false => Ok(()),
-            true => Err(io::Error::other("the data directory was deleted or replaced")),
         }
     }
 

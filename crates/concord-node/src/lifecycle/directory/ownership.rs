@@ -25,6 +25,7 @@ use super::backup_folder::{BackupFolder, CheckedDisk};
 use super::fence::{Fence, FencedDisk};
 use super::locks::GuestLock;
 use super::manifest::{self, Found};
+use super::needs::Folder;
 use super::server::{self, ServerRecord};
 use super::{LastOwner, Opener, Role, Survey, presence, unused};
 use crate::configuration::config::Config;
@@ -42,6 +43,7 @@ const OVERDUE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Opens a node on this machine.
 #[inline(never)]
 pub fn open(mut config: Config) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
+    config.resolve_paths();
     let has_own_thread = std::mem::take(&mut config.own_thread);
     let starting = start(config).boxed();
     match has_own_thread {
@@ -69,6 +71,7 @@ async fn start(config: Config) -> Result<LocalNode, OpenError> {
         keeper: Arc::downgrade(&ownership.0),
         fence: Arc::clone(&ownership.0.fence),
         backup_folder: ownership.0.backup_folder.clone(),
+        has_backups_inside: has_backups_inside(&config),
     };
     let opened = open_with(config.clone(), Arc::new(around)).await;
     let node = opened.map_err(|error| name_owner(error, &config.data_dir))?;
@@ -101,14 +104,11 @@ fn with_declarations(config: Config) -> Result<Config, OpenError> {
         return Ok(config);
     }
     let surveyed = Survey::of(&config, Opener::Program, LastOwner::default()).into_unshared();
-    let mut declared = surveyed.map_err(|reason| OpenError::Shared {
+    surveyed.map_err(|reason| OpenError::Shared {
         directory: config.data_dir.clone(),
         kind: OpenErrorKind::Refused,
         reason,
-    })?;
-    // Messages name the path as it was given.
-    declared.data_dir = config.data_dir;
-    Ok(declared)
+    })
 }
 
 /// Makes the state show the time since the last stop, before the record is written and a client gets a lease.
@@ -156,6 +156,11 @@ fn may_have_holders(config: &Config, found: &Found) -> bool {
 fn listens(config: &Config) -> bool {
     let has_listener = config.interfaces.len() > usize::from(config.shared) && config.role() != Role::Server;
     has_listener || config.is_member()
+}
+
+fn has_backups_inside(config: &Config) -> bool {
+    let dir = config.backup.dir.as_deref();
+    dir.is_none_or(|dir| !Folder::of(dir, &config.data_dir).is_outside())
 }
 
 /// Appends an entry without an effect of its own. What is due by its time expires.
@@ -219,6 +224,7 @@ struct Guarded {
     keeper: Weak<Keeper>,
     fence: Arc<Fence>,
     backup_folder: Option<Arc<BackupFolder>>,
+    has_backups_inside: bool,
 }
 
 impl Surroundings for Guarded {
@@ -231,6 +237,10 @@ impl Surroundings for Guarded {
 
     fn backup_disk(&self) -> Arc<dyn Disk> {
         let disk = self.base.backup_disk();
+        if self.has_backups_inside {
+            let fence = Arc::clone(&self.fence);
+            return Arc::new(FencedDisk { disk, fence });
+        }
         match self.backup_folder.clone() {
             Some(folder) => Arc::new(CheckedDisk { disk, folder }),
             None => disk,

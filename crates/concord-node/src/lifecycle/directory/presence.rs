@@ -228,6 +228,11 @@ impl Presence {
         os::inode_of(&self.root) == self.inode && self.root.join("identity").exists()
     }
 
+    /// Returns whether the path leads to any directory.
+    pub(super) fn has_path(&self) -> bool {
+        self.root.exists()
+    }
+
     /// Returns whether the path leads to no directory, to another one, or to the files of another node.
     pub(super) fn is_replaced(&self) -> bool {
         let is_other = |found: Owner| found.start != 0 && found != self.owner;

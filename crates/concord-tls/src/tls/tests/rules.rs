@@ -206,3 +206,77 @@ async fn one_reason_for_rejections_does_not_hide_another_in_the_log() {
     let admitted = ["expired at 1", "expired at 2", "has version 1"].map(|why| listener.admit_reason(why));
     assert_eq!(admitted, [Some(0), None, Some(0)]);
 }
+
+#[tokio::test]
+async fn a_revocation_concerns_only_the_certificates_of_its_issuer() {
+    let (directory, [own, revoked]) = pair(&[ServerAuth, ClientAuth]);
+    let path = |name: &str| directory.path().join(name);
+    let root_key = KeyPair::from_pem(&fs::read_to_string(path("ca.key")).unwrap()).unwrap();
+    let root = Issuer::new(CertificateParams::default(), root_key);
+
+    // The intermediate has the serial number of its first client, which it revokes.
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, "intermediate");
+    params.serial_number = Some(b"b".to_vec().into());
+    let chain = params.signed_by(&key, &root).unwrap().pem();
+    let intermediate = Issuer::new(params, key);
+    let [first, second] = ["b", "c"].map(|serial| {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.serial_number = Some(serial.as_bytes().to_vec().into());
+        let file = path(&format!("client-{serial}"));
+        let holder = TlsSettings::new(&file, file.with_extension("key")).ca(path("ca"));
+        fs::write(&file, params.signed_by(&key, &intermediate).unwrap().pem() + &chain).unwrap();
+        write_key(&holder.key, &key.serialize_pem(), 0o600);
+        holder
+    });
+    let rules = TlsRules {
+        revocations: Some(path("crl.pem")),
+        ..TlsRules::STANDARD
+    };
+    for (issuer, accepted) in [(&intermediate, [false, true, true]), (&root, [false, false, false])] {
+        write_revocations(directory.path(), issuer);
+        let listener = Tls::open_with(CLIENTS, own.clone(), rules.clone()).unwrap();
+        for (holder, is_accepted) in [&first, &second, &revoked].into_iter().zip(accepted) {
+            assert_eq!(accepts(&listener, client_of(holder)).await, is_accepted, "{holder:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_new_connection_of_a_client_uses_its_present_files() {
+    let (_old_directory, [old_server, old]) = pair(&[ClientAuth]);
+    let (_new_directory, [new_server, new]) = pair(&[ClientAuth]);
+    let [old_server, new_server] = [old_server, new_server].map(|files| Tls::open(CLIENTS, files).unwrap());
+    let client = client_of(&old);
+    assert!(!accepts(&new_server, client.clone()).await);
+
+    // The key does not belong to this certificate yet.
+    fs::copy(&new.certificate, &old.certificate).unwrap();
+    assert!(accepts(&old_server, client.clone()).await);
+
+    fs::copy(&new.key, &old.key).unwrap();
+    fs::copy(new.ca.unwrap(), old.ca.unwrap()).unwrap();
+    assert!(accepts(&new_server, client.clone()).await);
+    assert!(!accepts(&old_server, client).await);
+}
+
+#[test]
+fn a_short_lived_certificate_causes_a_warning_only_in_the_last_third_of_its_life() {
+    const DAY: u32 = 86_400;
+    let (_directory, [own, _]) = pair(&[]);
+    let mut status = Tls::open(CLIENTS, own).unwrap().status();
+    for (life, age, warns) in [
+        (DAY, DAY / 2, false),
+        (DAY, DAY / 4 * 3, true),
+        (6 * DAY, 3 * DAY, false),
+        (6 * DAY, 5 * DAY, true),
+        (365 * DAY, 334 * DAY, false),
+        (365 * DAY, 336 * DAY, true),
+    ] {
+        status.certificate.not_before = 0;
+        status.certificate.not_after = life.into();
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(age.into());
+        assert_eq!(!status.warnings(now).is_empty(), warns, "{life} {age}");
+    }
+}
