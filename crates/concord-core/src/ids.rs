@@ -71,6 +71,15 @@ impl Revision {
     }
 }
 
+/// Reads the decimal number that `Display` writes.
+impl core::str::FromStr for Revision {
+    type Err = core::num::ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
+    }
+}
+
 impl LogIndex {
     /// Returns the next log index. Saturates, but no log can reach that limit.
     #[must_use]

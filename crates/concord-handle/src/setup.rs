@@ -142,12 +142,9 @@ impl Setup {
 #[cfg(feature = "remote")]
 fn remote(variables: &mut Variables) -> Result<Setup, SetupError> {
     let mut config = crate::RemoteConfig::new(variables.list("ENDPOINTS")?.unwrap_or_default());
-    config = match (variables.text("TOKEN"), variables.path("TOKEN_FILE")?) {
-        (Some(_), Some(_)) => return Err(variables::conflict("TOKEN", "TOKEN_FILE")),
-        (Some(token), None) => config.token(token),
-        (None, Some(path)) => config.token_file(path),
-        (None, None) => config,
-    };
+    if let Some(token) = variables.text("TOKEN") {
+        config = config.token(token);
+    }
     if let Some(timeout) = variables.duration("TIMEOUT")? {
         config = config.timeout(timeout);
     }

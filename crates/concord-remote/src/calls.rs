@@ -220,6 +220,18 @@ impl Calls {
         }
     }
 
+    /// Returns the id of the cluster that has answered last. `None` before the first answer.
+    #[doc(hidden)]
+    pub fn cluster_id(&self) -> Option<u128> {
+        self.shared.observed.cluster_id()
+    }
+
+    /// Returns whether `other` uses the same connections, with any token.
+    #[doc(hidden)]
+    pub fn shares_connections(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
     /// Returns whether `other` uses the same connections with the same token.
     pub fn is_same_caller(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared) && self.token == other.token

@@ -41,6 +41,10 @@ impl Observed {
         true
     }
 
+    pub(crate) fn cluster_id(&self) -> Option<u128> {
+        *self.id.lock()
+    }
+
     pub(crate) fn changes(&self) -> u64 {
         *self.changes.borrow()
     }

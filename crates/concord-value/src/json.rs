@@ -3,6 +3,7 @@
 //! A JSON integer becomes a document integer or is rejected, never a float. A fraction becomes the nearest double, as
 //! usual. An object with a repeated field is rejected, because readers would disagree on which value counts.
 
+mod number;
 mod packed;
 mod read;
 mod write;
@@ -121,6 +122,26 @@ mod tests {
         // A fraction with the digits of a large integer is still a fraction.
         assert!(document_from_json("18446744073709551616.0").is_ok());
         assert!(document_from_json("100000000000000000000e1").is_ok());
+    }
+
+    #[test]
+    fn stored_values_are_the_same_with_any_feature_of_serde_json() {
+        use crate::{Doc, IntoValue as _};
+
+        let text = r#"{"price": 9.50, "list": [1e2, -0, -7, 18446744073709551615], "a": 1E-2}"#;
+        let expected = r#"{"a":0.01,"list":[100.0,0.0,-7,18446744073709551615],"price":9.5}"#;
+        let parsed: serde_json::Value = serde_json::from_str(text).unwrap();
+        assert_eq!(round_trip(text), expected);
+        let bytes = packed_from_json(text).unwrap();
+        for value in [Doc(&parsed).into_value(), parsed.into_value()] {
+            assert_eq!(**value.unwrap().bytes(), *bytes);
+        }
+        assert_eq!(serde_json::to_string(&PackedJson::new(&bytes)).unwrap(), expected);
+
+        // An object that looks like the form of such a number stays an object.
+        let object = r#"{"$serde_json::private::Number":"9.50"}"#;
+        assert_eq!(round_trip(object), object);
+        assert_eq!(unchecked_json(&packed_from_json(object).unwrap()).unwrap(), object);
     }
 
     #[test]

@@ -26,7 +26,7 @@ use self::node::is_alike;
 pub use self::presence::{Presence, presence};
 use crate::json::{packed_from_json, unchecked_json};
 use crate::pack::{Outline, Rules, outline, pack};
-use crate::typed::without_mark;
+use crate::typed::{direct, without_mark};
 use crate::{ToDoc as _, UnfitValue};
 
 /// Returns the value of a row that replaces the stored one.
@@ -163,8 +163,7 @@ fn merged<T: Serialize + DeserializeOwned>(
 
 /// Returns what `T` writes after it has read these bytes, or serde's message. A map may repeat a name.
 fn read_back<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Vec<u8>, String> {
-    let row: T = unchecked_json(bytes)
-        .and_then(|json| serde_json::from_str(&json))
-        .map_err(|error| error.to_string())?;
+    let from_text = || serde_json::from_str(&unchecked_json(bytes)?);
+    let row: T = direct::read(bytes).map_or_else(from_text, Ok).map_err(|error| error.to_string())?;
     pack(&row, Rules::Json).map_err(|error| error.to_string())
 }

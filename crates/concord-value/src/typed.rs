@@ -16,7 +16,7 @@
 //! # Ok::<(), concord_value::UnfitValue>(())
 //! ```
 
-mod direct;
+pub(crate) mod direct;
 mod verbatim;
 
 use concord_core::document::Document;
@@ -26,7 +26,7 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::convert::{IntoValue, UnfitValue};
-use crate::json::document_to_json;
+use crate::json::{document_to_json, packed_from_json};
 use crate::pack::{Rules, pack};
 
 /// Any serializable type, stored as a document: `db.put("job:1", Doc(&job))`. Can be used wherever a value is expected:
@@ -130,6 +130,10 @@ pub fn read_text<T: DeserializeOwned>(text: &str) -> Result<T, UnfitValue> {
     }
     let json = without_mark(text);
     serde_json::from_str(json).or_else(|as_json| {
+        // With `arbitrary_precision`, the parser cannot give a fraction to a tagged enum or a flattened struct.
+        if let Some(value) = packed_from_json(json).ok().and_then(|bytes| direct::read(&bytes)) {
+            return Ok(value);
+        }
         serde_json::from_value(text.into()).map_err(|as_string| {
             match serde_json::from_str::<IgnoredAny>(json) {
                 Ok(_) => misfit::<T>(json, &as_json),

@@ -79,7 +79,8 @@ pub(crate) struct EncryptionArgs {
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("encrypted").arg("encryption_key_file").requires("to"))]
 pub(crate) struct CreateBackupArgs {
-    /// Write the backup to this file on this machine. The file is encrypted only if this command has a key file.
+    /// Write the backup to this file on this machine. It replaces only a backup or an empty file. The file is
+    /// encrypted only if this command has a key file.
     #[arg(long, value_name = "FILE")]
     pub(crate) to: Option<PathBuf>,
     /// `eventual` works without a quorum, and may lack the latest acknowledged writes.

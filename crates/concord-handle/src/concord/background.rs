@@ -106,6 +106,22 @@ impl Concord {
         }
     }
 
+    /// Returns whether both handles come from one call of `open` or `connect`.
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        by_backend! { self,
+            one => by_backend!(other, other => std::ptr::eq(one.running(), other.running()), _ => false),
+            one => by_backend!(other, _ => false, other => one.calls.shares_connections(&other.calls)),
+        }
+    }
+
+    /// Returns the id of the cluster, if this handle knows it yet.
+    pub(crate) fn known_cluster_id(&self) -> Option<u128> {
+        by_backend! { self.answering(),
+            local => local.service().node().cluster_id(),
+            remote => remote.calls.cluster_id(),
+        }
+    }
+
     /// Returns how often another cluster has begun to answer this handle.
     pub(crate) fn cluster_changes(&self) -> u64 {
         by_backend!(self, _ => 0, remote => remote.calls.cluster_changes())

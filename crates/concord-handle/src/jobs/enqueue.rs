@@ -102,6 +102,7 @@ impl<'a> Enqueue<'a> {
     }
 
     pub(super) fn within(mut self, tx: &'a Tx) -> Self {
+        self.job = tx.check_store(self.concord).and(self.job);
         self.concord = tx.concord();
         self.tx = Some(tx);
         self

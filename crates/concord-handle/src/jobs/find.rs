@@ -160,7 +160,7 @@ impl Tx {
         queue: &'a Queue<T>,
         id: &'a str,
     ) -> Operation<'a, Result<JobState, Error>> {
-        let keys = queue.keys();
+        let keys = self.check_store(&queue.concord).and_then(|()| queue.keys());
         Operation::waiting(async move { cancel(self, keys?, id).await })
     }
 
@@ -170,7 +170,7 @@ impl Tx {
         queue: &'a Queue<T>,
         id: &'a str,
     ) -> Operation<'a, Result<Option<JobState>, Error>> {
-        let keys = queue.keys();
+        let keys = self.check_store(&queue.concord).and_then(|()| queue.keys());
         Operation::waiting(async move { cancel_if_exists(self, keys?, id).await })
     }
 }

@@ -29,10 +29,25 @@ pub trait TakesId<I>: AnyTable {
 }
 
 mod sealed {
+    use crate::concord::Concord;
+
     /// Prevents other implementations of [`super::AnyTable`], so that it can gain methods.
-    pub trait Sealed {}
-    impl<T> Sealed for super::Table<T> {}
-    impl<K, T> Sealed for super::KeyedTable<K, T> {}
+    pub trait Sealed {
+        /// Returns the handle from which the table was taken.
+        fn handle(&self) -> &Concord;
+    }
+
+    impl<T> Sealed for super::Table<T> {
+        fn handle(&self) -> &Concord {
+            &self.concord
+        }
+    }
+
+    impl<K, T> Sealed for super::KeyedTable<K, T> {
+        fn handle(&self) -> &Concord {
+            &self.table.concord
+        }
+    }
 }
 
 impl<T> AnyTable for Table<T> {
@@ -67,7 +82,11 @@ impl<K: Id, T, I: Borrow<K>> TakesId<I> for KeyedTable<K, T> {
 
 macro_rules! pointers {
     ($($pointer:ty),+) => {$(
-        impl<A: AnyTable> sealed::Sealed for $pointer {}
+        impl<A: AnyTable> sealed::Sealed for $pointer {
+            fn handle(&self) -> &crate::concord::Concord {
+                A::handle(self)
+            }
+        }
 
         impl<A: AnyTable> AnyTable for $pointer {
             type Row = A::Row;

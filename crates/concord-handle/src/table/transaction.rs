@@ -16,6 +16,7 @@ mod lookup;
 #[cfg(feature = "embedded")]
 mod parts;
 mod state;
+mod store;
 #[cfg(test)]
 mod tests;
 mod update;
@@ -106,7 +107,8 @@ pub enum Expiry {
 /// One attempt of a transaction: see [`Concord::transaction`].
 ///
 /// Reads show one revision, and the writes of this attempt. Writes stay in memory until the commit. A table gives only
-/// its prefix and its types: all requests use the handle that runs the transaction.
+/// its prefix and its types: all requests use the handle that runs the transaction. A table or a queue of
+/// another store gives `invalid_request`.
 ///
 /// A row of another type does not compile:
 ///
@@ -119,6 +121,8 @@ pub struct Tx {
     concord: Concord,
     timeout: Duration,
     state: Mutex<State>,
+    /// The handles of tables whose store is not known yet.
+    unchecked: Mutex<Vec<Concord>>,
 }
 
 impl Tx {
@@ -133,7 +137,7 @@ impl Tx {
         table: &impl TakesId<I, Row = T>,
         id: I,
     ) -> Operation<'a, Result<Option<T>, Error>> {
-        let found = self.value(Key::new(table.key_of(id)).map_err(Error::from));
+        let found = self.value(self.key_in(table, id));
         Operation::waiting(async move { found.await?.map(|(key, value)| parse(&key, &value)).transpose() })
     }
 
@@ -195,12 +199,12 @@ impl Tx {
     ///
     /// Those of [`Concord::get`].
     pub fn expiry<I>(&self, table: &impl TakesId<I>, id: I) -> Operation<'_, Result<Option<Expiry>, Error>> {
-        self.expiry_of(table.key_of(id))
+        self.expiry_of(self.key_in(table, id))
     }
 
-    fn expiry_of(&self, key: String) -> Operation<'_, Result<Option<Expiry>, Error>> {
+    fn expiry_of(&self, key: Result<Key, Error>) -> Operation<'_, Result<Option<Expiry>, Error>> {
         Operation::waiting(async move {
-            let key = Key::new(key)?;
+            let key = key?;
             if !self.state.lock().reads.contains_key(&key) {
                 self.read(&key).await?;
             }
@@ -234,7 +238,7 @@ impl Tx {
         id: I,
         row: &T,
     ) -> Result<(), Error> {
-        let key = Key::new(table.key_of(id))?;
+        let key = self.key_in(table, id)?;
         let stored = self.state.lock().visible(&key).flatten();
         let value = self.value_of(&key, stored.as_ref(), row)?;
         self.store(key, value)
@@ -258,7 +262,7 @@ impl Tx {
         id: I,
         row: &T,
     ) -> Result<(), Error> {
-        let key = Key::new(table.key_of(id))?;
+        let key = self.key_in(table, id)?;
         let value = self.value_of(&key, None, row)?;
         let mut state = self.state.lock();
         match state.visible(&key) {
@@ -282,7 +286,7 @@ impl Tx {
         id: I,
         row: &T,
     ) -> Result<(), Error> {
-        let key = Key::new(table.key_of(id))?;
+        let key = self.key_in(table, id)?;
         let value = self.value_of(&key, None, row)?;
         self.overwrite(key, Change::Put(value))
     }
@@ -293,7 +297,7 @@ impl Tx {
     ///
     /// `invalid_key`, `batch_too_large`.
     pub fn delete<I>(&self, table: &impl TakesId<I>, id: I) -> Result<(), Error> {
-        self.overwrite(Key::new(table.key_of(id))?, Change::Delete)
+        self.overwrite(self.key_in(table, id)?, Change::Delete)
     }
 
     /// Replaces and deletes records.
@@ -360,7 +364,7 @@ impl Tx {
     ///
     /// `invalid_key`, `invalid_ttl`, `batch_too_large`.
     pub fn touch<I>(&self, table: &impl TakesId<I>, id: I, ttl: Duration) -> Result<(), Error> {
-        self.set_lifetime(table.key_of(id), Lifetime::Ttl(ttl_millis(ttl)?))
+        self.set_lifetime(self.key_in(table, id)?, Lifetime::Ttl(ttl_millis(ttl)?))
     }
 
     /// Attaches a row to a lease. The commit fails with `lease_not_found` if the lease has ended.
@@ -369,7 +373,7 @@ impl Tx {
     ///
     /// `invalid_key`, `batch_too_large`.
     pub fn attach<I>(&self, table: &impl TakesId<I>, id: I, lease: LeaseId) -> Result<(), Error> {
-        self.set_lifetime(table.key_of(id), Lifetime::Lease(lease))
+        self.set_lifetime(self.key_in(table, id)?, Lifetime::Lease(lease))
     }
 
     /// Removes the deadline or the lease of a row.
@@ -378,13 +382,13 @@ impl Tx {
     ///
     /// `invalid_key`, `batch_too_large`.
     pub fn persist<I>(&self, table: &impl TakesId<I>, id: I) -> Result<(), Error> {
-        self.set_lifetime(table.key_of(id), Lifetime::Forever)
+        self.set_lifetime(self.key_in(table, id)?, Lifetime::Forever)
     }
 
-    fn set_lifetime(&self, key: String, lifetime: Lifetime) -> Result<(), Error> {
+    fn set_lifetime(&self, key: Key, lifetime: Lifetime) -> Result<(), Error> {
         self.state
             .lock()
-            .write(Key::new(key)?, |write| write.lifetime = Some(lifetime))
+            .write(key, |write| write.lifetime = Some(lifetime))
     }
 
     /// Reads a stored record, and remembers it for the commit.

@@ -22,6 +22,7 @@ use concord_listener::{Application, Client, Limits, Listener, Progress, lend};
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 use crate::extract::app::{App, Common};
 use crate::prometheus::HttpStats;
@@ -43,12 +44,18 @@ const HOLDS_LOCK: &str = "x-concord-holds-lock";
 const FINISH: &str = "/finish";
 /// After this time, that path answers 202, and the client asks again.
 const FINISH_WAIT: Duration = Duration::from_secs(1);
+/// The path at which the command that has started the server asks it to end. The answer is 204, or 409 if it continues.
+const LEAVE: &str = "/leave";
+
+/// Receives whether the server ends.
+type Leave = oneshot::Sender<bool>;
 
 /// The listener of `concord serve`.
 #[derive(Debug)]
 pub struct DirectorySocket {
     listener: Listener,
     shared: Arc<Shared>,
+    leaves: Mutex<mpsc::Receiver<Leave>>,
 }
 
 impl DirectorySocket {
@@ -67,6 +74,7 @@ impl DirectorySocket {
         // An idle connection shows that its client is alive.
         limits.idle_timeout = Duration::MAX;
         let stats = HttpStats::new(Arc::clone(&routes), &tables.methods, limits.connections_max);
+        let (leave, leaves) = mpsc::channel(1);
         let shared = Arc::new(Shared {
             concord,
             file: directory.join(name),
@@ -76,9 +84,23 @@ impl DirectorySocket {
             stats: Arc::new(stats),
             has_accepted: AtomicBool::new(false),
             has_invisible_client: Once::new(),
+            leave,
         });
         let listener = Listener::start_in(directory, name, Connections(Arc::clone(&shared)), &limits)?;
-        Ok(Self { listener, shared })
+        Ok(Self { listener, shared, leaves: Mutex::new(leaves) })
+    }
+
+    /// Completes when a client has asked the server to end, and no other one is connected. Dropping the future loses nothing.
+    #[doc(hidden)]
+    pub async fn only_client_leaves(&self) {
+        let mut leaves = self.leaves.lock().await;
+        // The socket keeps a sender, so the channel has no end.
+        while let Some(leave) = leaves.recv().await {
+            let is_alone = self.listener.connections().0 <= 1;
+            if leave.send(is_alone).is_ok() && is_alone {
+                return;
+            }
+        }
     }
 
     /// Returns whether a connection is open, or has been accepted since the last call.
@@ -104,6 +126,7 @@ struct Shared {
     stats: Arc<HttpStats>,
     has_accepted: AtomicBool,
     has_invisible_client: Once,
+    leave: mpsc::Sender<Leave>,
 }
 
 impl Shared {
@@ -116,6 +139,9 @@ impl Shared {
         check_streams(&request, progress)?;
         if request.method() == Method::POST && request.uri().path() == FINISH {
             return Ok(self.finish().await.into_response());
+        }
+        if request.method() == Method::POST && request.uri().path() == LEAVE {
+            return Ok(self.leave().await.into_response());
         }
         // I36: this client may get a lease, and no lock shows the next owner that it is alive.
         if !request.method().is_safe() && !request.headers().contains_key(HOLDS_LOCK) {
@@ -151,6 +177,14 @@ impl Shared {
             Ok(_) => StatusCode::NO_CONTENT,
             Err(_) => StatusCode::ACCEPTED,
         }
+    }
+
+    async fn leave(&self) -> StatusCode {
+        let (leave, ends) = oneshot::channel();
+        if self.leave.try_send(leave).is_ok() && matches!(tokio::time::timeout(FINISH_WAIT, ends).await, Ok(Ok(true))) {
+            return StatusCode::NO_CONTENT;
+        }
+        StatusCode::CONFLICT
     }
 
     /// A stand-in is a guest even of its own node, so that its writes, waits and watches outlast a handover.

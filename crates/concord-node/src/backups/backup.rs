@@ -159,6 +159,12 @@ impl<'a> Backups<'a> {
     ///
     /// `backup_failed` if the backup cannot be written, and those of a read. After an error, no backup exists.
     pub async fn create(&self) -> Result<BackupInfo, Error> {
+        Ok(self.create_and_prune().await?.0)
+    }
+
+    /// Does the same, and also returns the names of the backups that the retention has removed.
+    #[doc(hidden)]
+    pub async fn create_and_prune(&self) -> Result<(BackupInfo, Vec<String>), Error> {
         let began = Instant::now();
         let made = self.make().await;
         Self::report(self.node()?, &made, began);
@@ -169,30 +175,39 @@ impl<'a> Backups<'a> {
         {
             tracing::error!(%error, "a requested backup failed");
         }
+        let made = made?;
         // An eventual backup may lack writes, so it must not displace a backup that has them.
-        if made.is_ok() && self.consistency != ReadConsistency::Eventual {
-            let location = self.node()?.service().backups();
-            let (count, days) = (location.keep_count, location.keep_days);
-            self.apply_retention(KeepBackups { count, days }).await;
+        if self.consistency == ReadConsistency::Eventual {
+            return Ok((made, Vec::new()));
         }
-        made
+        let location = self.node()?.service().backups();
+        let keep = KeepBackups {
+            count: location.keep_count,
+            days: location.keep_days,
+        };
+        Ok((made, self.apply_retention(keep).await))
     }
 
-    /// Removes the backups that the settings do not keep. The new backup exists, so a failure is only logged.
-    async fn apply_retention(&self, keep: KeepBackups) {
+    /// Removes the backups that the settings do not keep, and returns their names. The new backup exists, so a failure is
+    /// only logged.
+    async fn apply_retention(&self, keep: KeepBackups) -> Vec<String> {
         if keep == KeepBackups::default() {
-            return;
+            return Vec::new();
         }
         let cleaned = match self.clean_up(keep, false).await {
             Ok(cleaned) => cleaned,
-            Err(error) => return tracing::error!(%error, "old backups could not be removed"),
+            Err(error) => {
+                tracing::error!(%error, "old backups could not be removed");
+                return Vec::new();
+            }
         };
         if !cleaned.removed.is_empty() {
-            tracing::info!(removed = cleaned.removed.len(), "removed old backups");
+            tracing::info!(removed = cleaned.removed.len(), names = ?cleaned.removed, "removed old backups");
         }
         if !cleaned.damaged.is_empty() {
             tracing::warn!(names = ?cleaned.damaged, "keeping damaged backups, which do not count");
         }
+        cleaned.removed
     }
 
     /// Counts an attempt to create a backup, and reports it to the program.

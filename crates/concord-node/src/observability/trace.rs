@@ -13,12 +13,15 @@
 //! If the queue is full, spans are dropped and counted; no request waits for an exporter. Settings and the names of
 //! spans: `docs/operations/tracing.md`.
 
+mod clock;
 pub(crate) mod config;
 mod context;
 mod export;
 mod json;
 #[cfg(feature = "otlp")]
 mod otlp;
+#[cfg(feature = "otlp")]
+mod otlp_variables;
 mod queue;
 mod sampler;
 mod span;
@@ -30,7 +33,7 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use concord_core::ids::NodeId;
 use concord_core::trace::TraceContext;
@@ -38,6 +41,7 @@ use concord_raft::tasks::spawn_alone;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use self::clock::WallClock;
 use self::config::TracesConfig;
 pub use self::context::TraceParent;
 use self::queue::SpanQueue;
@@ -70,8 +74,7 @@ struct Shared {
     sampler: Sampler,
     queue: Arc<SpanQueue>,
     counts: Arc<Counts>,
-    /// One moment, read from both clocks.
-    began: (Instant, SystemTime),
+    clock: WallClock,
 }
 
 impl Drop for Shared {
@@ -117,7 +120,7 @@ impl Traces {
             sampler: Sampler::new(config.sample, config.follow),
             queue,
             counts,
-            began: (Instant::now(), SystemTime::now()),
+            clock: WallClock::new(),
         };
         Ok(Self {
             shared: Some(Arc::new(shared)),
@@ -183,18 +186,6 @@ impl Shared {
             self.counts.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
-
-    /// Returns nanoseconds since 1970, derived from the monotonic clock.
-    fn unix_nanos(&self, at: Instant) -> u64 {
-        let (instant, time) = self.began;
-        let since_1970 = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let (after, before) = (
-            at.saturating_duration_since(instant),
-            instant.saturating_duration_since(at),
-        );
-        let total = (since_1970 + after).saturating_sub(before);
-        u64::try_from(total.as_nanos()).unwrap_or(u64::MAX)
-    }
 }
 
 /// The sampling decision for a request.
@@ -249,8 +240,7 @@ impl Active {
 
     /// Ends the span now.
     pub fn finish(mut self) {
-        self.span.start_unix_nanos = self.shared.unix_nanos(self.began);
-        self.span.end_unix_nanos = self.shared.unix_nanos(Instant::now());
+        self.shared.clock.stamp(&mut self.span, self.began..Instant::now());
         self.shared.send(self.span);
     }
 

@@ -67,6 +67,8 @@ pub(crate) struct Versions {
     others: Mutex<BTreeMap<u64, Option<VersionsKnown>>>,
     /// Since when each of the members that did not answer has given no answer.
     silent_since: Mutex<BTreeMap<u64, Instant>>,
+    /// The version of a cluster with data when this node first tried to raise it.
+    pub(crate) raised_from: std::sync::OnceLock<MachineVersion>,
 }
 
 impl Versions {
@@ -83,6 +85,7 @@ impl Versions {
             unanswered: Mutex::default(),
             others: Mutex::default(),
             silent_since: Mutex::default(),
+            raised_from: std::sync::OnceLock::new(),
         }
     }
 

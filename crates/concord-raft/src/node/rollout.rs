@@ -15,7 +15,7 @@ use concord_core::version::MachineVersion;
 use futures::future::join_all;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::Inner;
+use super::{Inner, Node};
 use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::VersionsKnown;
 use crate::consensus::proposer::ProposeError;
@@ -63,6 +63,16 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
             }) => if !goes_on { return },
             () = tokio::time::sleep(pause) => {}
         }
+    }
+}
+
+impl<M: Machine> Node<M> {
+    /// Returns the machine version that an existing cluster had, if this node has raised it since its start.
+    #[doc(hidden)]
+    pub fn raised_from(&self) -> Option<MachineVersion> {
+        let engine = &self.inner.engine;
+        let before = *engine.versions.raised_from.get()?;
+        (before < engine.cluster_version().version).then_some(before)
     }
 }
 
@@ -240,6 +250,10 @@ impl<M: Machine> Inner<M> {
         let session = SessionId::new(self.formation.draw());
         // Every new cluster starts with a raise, which is not worth an `info` line.
         let is_new = self.is_new();
+        if !self.expects_first_upgrade() {
+            let before = self.engine.cluster_version().version;
+            self.engine.versions.raised_from.get_or_init(|| before);
+        }
         let raised = timeout(RAISE_TIMEOUT, self.engine.request_in(term, session, request));
         match raised.await {
             Ok(Ok(_)) if is_new => tracing::debug!("the new cluster has machine version {to}"),

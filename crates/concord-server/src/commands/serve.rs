@@ -24,7 +24,7 @@ use concord_cli::{CliError, ServeArgs};
 use concord_core::memory::node_memory_bytes;
 use concord_core::version::MachineVersion;
 use concord_http::DirectorySocket;
-use concord_kv::interface::directory::server::{self, SOCKET};
+use concord_kv::interface::directory::server::{self, SOCKET, ServerRecord};
 use concord_kv::interface::directory::stands_in;
 use concord_kv::{Concord, OpenError};
 use concord_raft::StopReason;
@@ -53,6 +53,8 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Idle,
+    /// The command that has started it ends, and is its only client.
+    StarterLeft,
     Signal,
     Asked(Request),
     /// Its node has stopped, because a program wants the directory.
@@ -63,6 +65,7 @@ impl End {
     const fn reason(self) -> &'static str {
         match self {
             Self::Idle => "no client is left",
+            Self::StarterLeft => "the command that has started it ends, and no other client is left",
             Self::Signal => "a signal has arrived",
             Self::Asked(Request::Stop) => "`concord serve --stop` has asked for it",
             Self::Asked(Request::Restart) => "`concord serve --restart` has asked for it",
@@ -91,10 +94,14 @@ pub(super) fn run(args: &ServeArgs) -> Result<(), CliError> {
         return control::stop(&path);
     }
     if !args.detached && !args.foreground && !args.service {
-        if args.restart {
-            control::restart(&path)?;
+        if !args.restart {
+            return detach::start(&path, args);
         }
-        return detach::start(&path, args);
+        let before = ServerRecord::running(&path);
+        control::restart(&path)?;
+        detach::start(&path, args)?;
+        control::report_upgrade(&path, before.as_ref());
+        return Ok(());
     }
     // This process is the server. With `--restart`, it is the one that a restart has started.
     if args.detached {
@@ -110,12 +117,17 @@ pub(super) fn run(args: &ServeArgs) -> Result<(), CliError> {
     let end = run_server(args, &path, &directory, &mut record);
     // The record goes before the lock, because the next server writes its own.
     let program = record.into_program();
+    let is_restart = match end? {
+        End::Asked(Request::Restart) => true,
+        End::Handover => false,
+        End::Idle | End::StarterLeft | End::Signal | End::Asked(Request::Stop | Request::Replace) => {
+            // The lock ends with the process, so that whoever waits for it can then unmount the directory.
+            std::mem::forget(directory);
+            return Ok(());
+        }
+    };
     drop(directory);
-    match end? {
-        End::Asked(Request::Restart) => Err(detach::start_again(&program, &path, args, true)),
-        End::Handover => Err(detach::start_again(&program, &path, args, false)),
-        End::Idle | End::Signal | End::Asked(Request::Stop | Request::Replace) => Ok(()),
-    }
+    Err(detach::start_again(&program, &path, args, is_restart))
 }
 
 /// Prepares the process of the server, and runs that.
@@ -244,7 +256,10 @@ impl Server<'_> {
     async fn look(&self, socket: &DirectorySocket, record: &mut Record) -> End {
         let mut used_at = Instant::now();
         loop {
-            sleep(LOOK_INTERVAL).await;
+            // I37: that command has waited for the overdue work.
+            if timeout(LOOK_INTERVAL, socket.only_client_leaves()).await.is_ok() {
+                return End::StarterLeft;
+            }
             self.directory.exit_if_deleted();
             record.refresh(self.concord, &self.settings.config);
             let request = self.take_request(record);

@@ -12,6 +12,7 @@ use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 
 use super::InvalidJson;
+use super::number::{self, FieldName};
 
 /// Serializes the canonical bytes of a document as a JSON value.
 #[derive(Clone, Copy, Debug)]
@@ -140,7 +141,10 @@ impl<'de> Visitor<'de> for Append<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
         let (out, mut offsets) = (self.0, Vec::new());
         let (start, mut offset) = (out.len(), 0_u32);
-        while fields.next_key_seed(Append(&mut *out))?.is_some() {
+        while let Some(name) = fields.next_key_seed(FieldName(Append(&mut *out)))? {
+            if name.is_none() {
+                return Append(out).visit_f64(number::fraction(fields)?);
+            }
             fields.next_value_seed(Append(&mut *out))?;
             offsets.push(offset);
             offset = u32::try_from(out.len() - start).map_err(<A::Error as de::Error>::custom)?;

@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::marker::PhantomData;
 
 use concord_core::document::{Document, Finite};
 use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
+use serde_json::Value as Json;
+
+use super::number::{self, FieldName};
 
 /// The text is not a JSON value that can be stored exactly.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,10 +28,20 @@ pub(super) fn parse<'de, V: Visitor<'de>>(text: &'de str, visitor: V) -> Result<
     Ok(document)
 }
 
-pub(super) fn tree(value: &serde_json::Value) -> Result<Document, InvalidJson> {
-    value
-        .deserialize_any(Tree)
-        .map_err(|error| InvalidJson(error.to_string()))
+pub(super) fn tree(value: &Json) -> Result<Document, InvalidJson> {
+    Ok(match value {
+        Json::Null => Document::Null,
+        Json::Bool(flag) => Document::Bool(*flag),
+        Json::Number(parsed) => {
+            number::visit(parsed, Tree).map_err(|error: serde_json::Error| InvalidJson(error.to_string()))?
+        }
+        Json::String(text) => Document::String(text.clone()),
+        Json::Array(items) => Document::Array(items.iter().map(tree).collect::<Result<_, _>>()?),
+        Json::Object(fields) => {
+            let fields = fields.iter().map(|(name, value)| Ok((name.clone(), tree(value)?)));
+            Document::Object(fields.collect::<Result<_, InvalidJson>>()?)
+        }
+    })
 }
 
 /// Rejects integers beyond 64 bits, because the parser would convert them to rounded floats.
@@ -127,7 +141,10 @@ impl<'de> Visitor<'de> for Tree {
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Document, A::Error> {
         let mut object = BTreeMap::new();
-        while let Some(name) = fields.next_key::<String>()? {
+        while let Some(name) = fields.next_key_seed(FieldName(PhantomData::<String>))? {
+            let Some(name) = name else {
+                return self.visit_f64(number::fraction(fields)?);
+            };
             let value = fields.next_value_seed(Tree)?;
             if object.contains_key(&name) {
                 return Err(A::Error::custom(format_args!("field `{name}` appears twice")));

@@ -233,7 +233,8 @@ impl<'a> Object<'a> {
         writer.is_wrapped = true;
         match (json.as_u64(), json.as_i64()) {
             (Some(number), _) => writer.serialize_u64(number),
-            (_, Some(number)) => writer.serialize_i64(number),
+            // `-0` is a fraction.
+            (_, Some(number @ ..0)) => writer.serialize_i64(number),
             _ if is_number => writer.serialize_f64(json.as_f64().ok_or_else(Misfit::too_large)?),
             _ => json.serialize(writer),
         }

@@ -21,7 +21,7 @@ const LEVELS_MAX: usize = DOCUMENT_DEPTH_MAX - 1;
 const NULL: u8 = 0xc0;
 
 /// Returns `None` if only the JSON text can give the result or the error.
-pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let mut reader = Reader {
         rest: bytes,
         levels: 0,

@@ -96,6 +96,7 @@ pub(super) async fn patient(client: &Client) -> Result<Client, ClientError> {
 async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), CliError> {
     let consistency = args.consistency.map(|consistency| consistency.name());
     let Some(to) = &args.to else {
+        check_encryption(session, args).await?;
         let request = Request::post(BACKUPS).json(&json!({ "consistency": consistency }));
         let made: Value = patient(&session.client).await?.send(&request).await?.data()?;
         if session.out.is_json() {
@@ -104,13 +105,34 @@ async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), Cl
         let name = plain(made.get("name"));
         let (revision, bytes) = (plain(made.get("revision")), plain(made.get("file_bytes")));
         let encryption = encryption_in(&made).map(|words| format!(", {words}"));
-        return session.out.line(format!(
+        session.out.line(format!(
             "{name}: revision {revision}, {bytes} bytes{}",
             encryption.unwrap_or_default()
-        ));
+        ))?;
+        // Scripts take the name of the new backup from standard output.
+        let mut removed = made.get("removed").and_then(Value::as_array).into_iter().flatten();
+        return removed.try_for_each(|name| session.out.hint(&format!("{}  removed", plain(Some(name)))));
     };
     place::check_file(to)?;
     download::to(session, args.consistency, to, &keys::of(&args.keys, None)?).await
+}
+
+/// Refuses a plain backup if the variables of this command have a key. Only the settings of a node encrypt its own files.
+async fn check_encryption(session: &Session, args: &CreateBackupArgs) -> Result<(), CliError> {
+    if !keys::are_given(&args.keys) || download::key_of_cluster(session).await != Some(Value::Null) {
+        return Ok(());
+    }
+    let settings = match session.directory {
+        Some(_) => "concord.toml in the directory, or in the settings of its application",
+        None => "concord.toml of the node",
+    };
+    Err(CliError::request(
+        "invalid_config",
+        format!(
+            "this backup would be plain, because the key in CONCORD_BACKUP_ENCRYPTION_KEY_FILE or \
+             CONCORD_BACKUP_ENCRYPTION_KEY encrypts only with `--to`: set `backup.encryption_key_file` in {settings}"
+        ),
+    ))
 }
 
 /// Each node has its own backups, unless several nodes share a bucket. All given endpoints are therefore

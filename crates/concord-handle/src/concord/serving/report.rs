@@ -149,9 +149,11 @@ impl Report {
             Self::Holders(leases) => holders::of_leases(node, &leases, plan).await,
             Self::Backups => json(&backups::list(&backups).await?, None),
             Self::CreateBackup(consistency) => {
-                let made = backups.consistency(consistency).create().await?;
+                let (made, removed) = backups.consistency(consistency).create_and_prune().await?;
                 let revision = made.revision;
-                json(&BackupBody::from(made), Some(revision))
+                let mut body = BackupBody::from(made);
+                body.removed = removed;
+                json(&body, Some(revision))
             }
             Self::VerifyBackup(name) => json(&backups::verify(&backups, &name).await?, None),
             Self::RemoveBackup(name) => json(&backups::remove(&backups, name).await?, None),

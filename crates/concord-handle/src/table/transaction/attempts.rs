@@ -118,12 +118,14 @@ impl<'a> Attempts<'a> {
             concord: self.concord.clone(),
             timeout: self.timeout,
             state: Mutex::new(state),
+            unchecked: Mutex::default(),
         }
     }
 
     /// Returns the revision of the commit, or `None` after a conflict.
     pub(crate) async fn commit(&self, tx: &Tx) -> Result<Option<Revision>, Error> {
         tx.state.lock().check()?;
+        tx.check_other_handles().await?;
         if tx.state.lock().writes.is_empty() {
             self.check_holder().await?;
             return Ok(Some(tx.state.lock().revision.unwrap_or(Revision::EMPTY)));

@@ -25,7 +25,7 @@ impl Tx {
         id: I,
         amount: T,
     ) -> Result<(), Error> {
-        let key = Key::new(table.key_of(id))?;
+        let key = self.key_in(table, id)?;
         let amount = amount.try_into().map_err(|_| overflow(&key))?;
         self.state.lock().add(key, amount)
     }
@@ -38,11 +38,13 @@ impl Tx {
     /// Those of [`Concord::scan`](crate::Concord::scan). The commit needs `read` for the whole table, and fails with
     /// `unsupported` until the cluster has machine version 6.
     pub fn count(&self, table: &impl AnyTable) -> Operation<'_, Result<u64, Error>> {
-        self.count_in(KeyRange::prefix(table.prefix().to_owned()), u64::MAX)
+        let range = KeyRange::prefix(table.prefix().to_owned());
+        self.count_in(self.check_store(table.handle()).map(|()| range), u64::MAX)
     }
 
-    pub(super) fn count_in(&self, range: KeyRange, limit: u64) -> Operation<'_, Result<u64, Error>> {
+    pub(super) fn count_in(&self, range: Result<KeyRange, Error>, limit: u64) -> Operation<'_, Result<u64, Error>> {
         Operation::waiting(async move {
+            let range = range?;
             if range.is_empty() {
                 return Ok(0);
             }

@@ -29,6 +29,7 @@ impl Tx {
     pub fn list<K, T>(&self, table: &impl AnyTable<Id = K, Row = T>) -> TxList<'_, K, T> {
         TxList {
             tx: self,
+            checked: self.check_store(table.handle()),
             prefix: table.prefix().to_owned(),
             selection: Selection {
                 range: KeyRange::prefix(table.prefix().to_owned()),
@@ -162,6 +163,8 @@ impl Selection {
 #[must_use = "nothing happens until it is awaited"]
 pub struct TxList<'a, K, T> {
     tx: &'a Tx,
+    /// Whether the table belongs to the store.
+    checked: Result<(), Error>,
     prefix: String,
     selection: Selection,
     row: PhantomData<fn() -> (K, T)>,
@@ -171,7 +174,7 @@ impl<'a, K: Id, T> TxList<'a, K, T> {
     /// Returns only the number of the rows: see [`Tx::count`]. The commit checks the whole range, also with a limit.
     pub fn count(self) -> Operation<'a, Result<u64, Error>> {
         self.tx
-            .count_in(self.selection.range, self.selection.limit as u64)
+            .count_in(self.checked.map(|()| self.selection.range), self.selection.limit as u64)
     }
 }
 
@@ -228,9 +231,9 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxList<'a, K, T> {
 
     fn into_future(self) -> Self::IntoFuture {
         // This part is not generic, so that it is compiled once.
-        fn select(tx: &Tx, selection: Selection) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
-            Operation::waiting(async move { tx.select(selection).await })
+        fn select(tx: &Tx, selection: Result<Selection, Error>) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
+            Operation::waiting(async move { tx.select(selection?).await })
         }
-        typed_rows(self.prefix, select(self.tx, self.selection))
+        typed_rows(self.prefix, select(self.tx, self.checked.map(|()| self.selection)))
     }
 }

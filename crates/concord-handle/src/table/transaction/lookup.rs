@@ -55,6 +55,7 @@ impl Tx {
     ) -> TxLookup<'_, K, T> {
         TxLookup {
             tx: self,
+            checked: self.check_store(table.handle()),
             prefix: table.prefix().to_owned(),
             lookup: self.concord.lookup(index),
             limit: usize::MAX,
@@ -196,6 +197,8 @@ fn own_records<'a>(state: &'a State, keys: &'a KeyRange) -> impl Iterator<Item =
 #[must_use = "nothing happens until it is awaited"]
 pub struct TxLookup<'a, K, T> {
     tx: &'a Tx,
+    /// Whether the table belongs to the store.
+    checked: Result<(), Error>,
     prefix: String,
     lookup: Lookup<'a>,
     limit: usize,
@@ -237,7 +240,8 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxLookup<'a, K, T>
         ) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
             Operation::waiting(async move { tx.look_up(search?).await })
         }
-        let search = self.lookup.request_of_rows().map(|request| Search {
+        let request = self.checked.and_then(|()| self.lookup.request_of_rows());
+        let search = request.map(|request| Search {
             request,
             keys: KeyRange::prefix(self.prefix.clone()),
             limit: self.limit,

@@ -9,7 +9,7 @@ use crate::configuration::config::{
 /// The default address of the HTTP listener.
 pub(super) const HTTP_LISTEN: &str = "127.0.0.1:4000";
 /// The default address of an OTLP collector.
-pub(super) const OTLP_ENDPOINT: &str = "http://127.0.0.1:4318";
+pub(super) use crate::observability::trace::config::OTLP_ENDPOINT;
 
 /// The format of the log of the `concord` binary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,6 +17,8 @@ use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::local::directory_facts::Problem;
 
 const RESTART: &str = "run `concord serve --restart` on the directory. Clients keep their locks";
+const UPGRADE: &str = "upgrade all clients, make a backup, and run `concord serve --restart` on the directory. Clients keep \
+                       their locks. There is no way back: an earlier release cannot open an upgraded store";
 
 /// The settings of a node.
 #[derive(Clone, Debug)]
@@ -88,7 +90,9 @@ impl Applied {
             .filter_map(|(source, needs)| self.lack(&source, needs))
             .collect();
         problems.extend(self.backup_folder.as_deref().and_then(BackupFolder::problem));
-        problems.extend(self.unloaded_file());
+        let has_new_program = server.as_ref().is_some_and(|server| server.has_new_program);
+        let may_upgrade = has_new_program || version.is_some_and(|version| version < MachineVersion::NEWEST);
+        problems.extend(self.unloaded_file(may_upgrade));
         // In the directory of an application, that application raises the version.
         if self.role == Role::Server && declared.other_program().is_none() {
             problems.extend(version.and_then(old_version));
@@ -119,7 +123,8 @@ impl Applied {
         })
     }
 
-    fn unloaded_file(&self) -> Option<Problem> {
+    /// `may_upgrade`: the restart that loads the file may also raise the machine version.
+    fn unloaded_file(&self, may_upgrade: bool) -> Option<Problem> {
         let present = settings_id(&self.data_dir);
         let is_unreadable = present.is_none() && has_file(&self.data_dir);
         if is_unreadable && self.role == Role::Server {
@@ -135,7 +140,13 @@ impl Applied {
         if self.settings.is_none() || self.reloads || is_unreadable || present == self.settings_id {
             return None;
         }
-        let advice = "run `concord serve --restart` on the directory, and then restart the owner";
+        let advice = match self.role {
+            Role::Server if may_upgrade => UPGRADE,
+            Role::Server => RESTART,
+            Role::Application | Role::StandIn | Role::Command => {
+                "run `concord serve --restart` on the directory, and then restart the owner"
+            }
+        };
         Some(Problem {
             lacks_safeguard: false,
             message: format!(
@@ -144,12 +155,7 @@ impl Applied {
                 std::process::id(),
                 self.owner
             ),
-            advice: if self.role == Role::Server {
-                RESTART
-            } else {
-                advice
-            }
-            .to_owned(),
+            advice: advice.to_owned(),
         })
     }
 }
@@ -162,8 +168,7 @@ fn old_version(version: MachineVersion) -> Option<Problem> {
         message: format!(
             "the store has machine version {version}, and lacks the features of version {newest}"
         ),
-        advice: "upgrade all clients, make a backup, and run `concord serve --restart` on the directory"
-            .to_owned(),
+        advice: UPGRADE.to_owned(),
     })
 }
 
@@ -174,7 +179,7 @@ fn unloaded_program(server: &ServerRecord) -> Option<Problem> {
             "the server has not loaded the installed program: {} has changed since its start",
             server.program
         ),
-        advice: RESTART.to_owned(),
+        advice: UPGRADE.to_owned(),
     })
 }
 

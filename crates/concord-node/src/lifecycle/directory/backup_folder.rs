@@ -7,14 +7,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use concord_raft::os::OsDisk;
 use concord_raft::ports::{Disk, DiskFile, DiskLock, OpenMode};
 use parking_lot::Mutex;
 
 use super::Role;
 use super::declared::{OfFile, has_file};
 use super::manifest::{Found, absolute, root_of};
-use super::needs::{ARCHIVE_FOLDER, Folder};
+use super::needs::Folder;
 use crate::configuration::config::Config;
 use crate::lifecycle::local::directory_facts::Problem;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
@@ -52,7 +51,7 @@ impl BackupFolder {
             known: Mutex::new(recorded.unwrap_or(found)),
         };
         // This adopts a folder that an operator has accepted since the last start. `problem` reports a failure.
-        drop(folder.check());
+        folder.note_backups();
         Some(folder)
     }
 
@@ -65,8 +64,16 @@ impl BackupFolder {
     fn check(&self) -> Result<(), String> {
         let known = self.known();
         let found = known.present();
-        if self.continues(&known, &found) {
-            *self.known.lock() = found;
+        if known.is_identical(&found) {
+            return Ok(());
+        }
+        // A folder that has never existed has held no backups, so the server may create it.
+        if !known.exists() || known.is_continued_by(&found) || known.is_unused_like(&found) {
+            *self.known.lock() = found.continuing(&known);
+            return Ok(());
+        }
+        if self.is_accepted(&found) {
+            *self.known.lock() = found.clone().continuing(&found);
             return Ok(());
         }
         let state = match found.exists() {
@@ -76,24 +83,18 @@ impl BackupFolder {
         Err(format!("backup.dir ({}) {state}", known.path))
     }
 
-    fn continues(&self, known: &Folder, found: &Folder) -> bool {
-        // A folder that has never existed has held no backups, so the server may create it.
-        if !known.exists() {
-            return true;
-        }
-        if !found.exists() {
-            return false;
-        }
-        if known.is_identical(found) {
-            return true;
-        }
-        // On a file system such as FUSE, only its content shows the folder. A local one may have old backups under a mount.
-        if !found.has_lasting_identity() && has_backups(Path::new(&found.path)) {
-            return true;
-        }
+    /// Returns whether `concord accept-move` has recorded this folder.
+    fn is_accepted(&self, found: &Folder) -> bool {
         let file = OfFile::stored(&self.data_dir);
         let accepted = file.as_ref().and_then(|file| file.settings.seen_at(&found.path));
         accepted.is_some_and(|accepted| accepted.is_identical(found))
+    }
+
+    /// Notes by which backup the folder is recognized from now on. Blocks.
+    fn note_backups(&self) {
+        if self.check().is_ok() {
+            self.known.lock().note_backups();
+        }
     }
 
     /// Returns what is wrong with the folder. Blocks.
@@ -132,15 +133,6 @@ impl BackupFolder {
     }
 }
 
-/// Returns whether a node has written a backup or an archive there. A file from `backup create --to` does not count.
-fn has_backups(folder: &Path) -> bool {
-    let is_generated = |name: &String| name.contains("Z-r") && name.ends_with(".backup");
-    let names = OsDisk.list(folder).unwrap_or_default();
-    names
-        .iter()
-        .any(|name| is_generated(name) || name.starts_with(ARCHIVE_FOLDER))
-}
-
 /// Records that the folder which is now at `backup.dir` takes the place of the former one. A running server follows by
 /// itself. Returns its path, or `None` if it is the recorded folder. Blocks.
 ///
@@ -167,7 +159,7 @@ pub fn accept_backup_folder(data_dir: &Path) -> Result<Option<String>, OpenError
     };
     let found = recorded.present();
     let path = found.path.clone();
-    if !recorded.exists() || recorded.is_identical(&found) {
+    if !recorded.exists() || recorded.is_continued_by(&found) {
         return Ok(None);
     }
     if !found.exists() {
@@ -200,11 +192,20 @@ impl CheckedDisk {
             Err(state) => Err(io::Error::other(format!("{state}: {REMEDY}"))),
         }
     }
+
+    /// Makes a change of the name `path`. The files of an archive change each second, and do not identify the folder.
+    fn change(&self, path: &Path, change: impl FnOnce(&dyn Disk) -> io::Result<()>) -> io::Result<()> {
+        change(self.checked()?)?;
+        if path.parent() == Some(Path::new(&self.folder.known().path)) {
+            self.folder.note_backups();
+        }
+        Ok(())
+    }
 }
 
 impl Disk for CheckedDisk {
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.checked()?.create_dir_all(path)
+        self.change(path, |disk| disk.create_dir_all(path))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -220,15 +221,15 @@ impl Disk for CheckedDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.checked()?.rename(from, to)
+        self.change(to, |disk| disk.rename(from, to))
     }
 
     fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.checked()?.rename_new(from, to)
+        self.change(to, |disk| disk.rename_new(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.checked()?.remove(path)
+        self.change(path, |disk| disk.remove(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::locks::HeldFile;
+use super::locks::{HeldFile, is_locked};
 use super::manifest::read_small;
 use crate::os;
 
@@ -51,6 +51,8 @@ pub struct ServerRecord {
     pub is_service: bool,
     /// The machine version to which it raises the store, or 0 if it keeps the version. `None`: it has release 0.8.
     pub upgrades_to: Option<u8>,
+    /// The machine version of the store before this server has raised it.
+    pub raised_from: Option<u8>,
 }
 
 impl ServerRecord {
@@ -70,6 +72,11 @@ impl ServerRecord {
             None => HeldFile::create(data_dir.join(RECORD), self).map(|created| *file = Some(created)),
         }
     }
+}
+
+/// Returns whether a server has the directory, but no record: it starts, or its process is about to end.
+pub fn is_changing(data_dir: &Path) -> bool {
+    ServerRecord::running(data_dir).is_none() && is_locked(data_dir) == Some(true)
 }
 
 /// Records that a service manager starts the server of this directory. That does not hold for a copy.

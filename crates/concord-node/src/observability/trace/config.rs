@@ -6,6 +6,11 @@ use std::sync::Arc;
 use crate::configuration::settings::ConfigError;
 use crate::observability::trace::Span;
 
+/// The default collector.
+pub(crate) const OTLP_ENDPOINT: &str = "http://127.0.0.1:4318";
+/// The default `service.name`.
+pub(super) const SERVICE: &str = "concord";
+
 /// The traces of a node.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -16,7 +21,7 @@ pub struct TracesConfig {
     pub sample: f64,
     /// Whether to follow the sender's sampling decision in `traceparent`.
     pub follow: bool,
-    /// The `service.name` of the spans.
+    /// The `service.name` of the spans. `OTEL_SERVICE_NAME` replaces the default.
     pub service: String,
 }
 
@@ -28,7 +33,7 @@ pub enum TraceExporter {
     Stdout,
     /// Sends spans to a collector, by OTLP over HTTP. Requires the feature `otlp`.
     Otlp {
-        /// The address of the collector, without `/v1/traces`.
+        /// The address of the collector, with or without `/v1/traces`.
         endpoint: String,
     },
     /// Passes spans to the program that embeds the node.
@@ -66,7 +71,7 @@ impl TracesConfig {
             exporter,
             sample: 0.01,
             follow: true,
-            service: "concord".to_owned(),
+            service: SERVICE.to_owned(),
         }
     }
 

@@ -32,7 +32,7 @@ impl Exporter {
             TraceExporter::Sink(sink) => Ok(Self::Sink(sink.clone())),
             #[cfg(feature = "otlp")]
             TraceExporter::Otlp { endpoint } => {
-                super::otlp::Otlp::new(endpoint, config.service.clone(), node_id).map(Self::Otlp)
+                super::otlp::Otlp::new(endpoint, &config.service, node_id).map(Self::Otlp)
             }
             #[cfg(not(feature = "otlp"))]
             TraceExporter::Otlp { .. } => {

@@ -8,14 +8,10 @@ const ERROR: u8 = 2;
 
 /// Returns the body of a request to `/v1/traces`.
 #[cfg(feature = "otlp")]
-pub(super) fn request(service: &str, node_id: concord_core::ids::NodeId, spans: &[Span]) -> Value {
-    let text = |key: &str, value: &str| json!({ "key": key, "value": { "stringValue": value } });
+pub(super) fn request(resource: &[(String, String)], spans: &[Span]) -> Value {
+    let text = |(key, value): &(String, String)| json!({ "key": key, "value": { "stringValue": value } });
     json!({ "resourceSpans": [{
-        "resource": { "attributes": [
-            text("service.name", service),
-            text("service.version", env!("CARGO_PKG_VERSION")),
-            text("service.instance.id", &node_id.to_string()),
-        ] },
+        "resource": { "attributes": resource.iter().map(text).collect::<Vec<Value>>() },
         "scopeSpans": [{
             "scope": { "name": "concord", "version": env!("CARGO_PKG_VERSION") },
             "spans": spans.iter().map(of).collect::<Vec<Value>>(),

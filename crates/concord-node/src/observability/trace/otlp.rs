@@ -4,28 +4,28 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
-use concord_input::value::{Origin, clean};
 use concord_net::tls::{Trust, client_config};
-use percent_encoding::percent_decode_str;
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use parking_lot::Mutex;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Response, StatusCode};
+use tokio::time::Instant;
 
 use super::export::ExportError;
 use super::json;
+use super::otlp_variables::Variables;
 use super::span::Span;
 
 /// The timeout of a request to the collector.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The number of attempts to send a batch while the collector asks to retry later.
+/// The number of attempts to send a batch while the collector asks to retry later, or closes the connection.
 const ATTEMPTS: u32 = 3;
-/// The longest pause between two attempts. Meanwhile, new spans wait in a bounded queue.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The longest pause that a collector can ask for. Meanwhile, new spans wait in a bounded queue.
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// The pause after the first attempt, if the collector names none.
+const PAUSE_FIRST: Duration = Duration::from_millis(200);
 /// The largest response body that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// Headers for the collector, such as its API key, as `name=value,name=value`. This is the standard variable of OTLP
-/// exporters.
-const HEADERS: &str = "OTEL_EXPORTER_OTLP_HEADERS";
 
 /// A client of one collector.
 #[derive(Debug)]
@@ -33,14 +33,17 @@ pub(super) struct Otlp {
     http: reqwest::Client,
     url: String,
     headers: HeaderMap,
-    service: String,
-    node_id: NodeId,
+    resource: Vec<(String, String)>,
+    /// The end of the last pause. It also holds for the next batch.
+    resumes_at: Mutex<Instant>,
 }
 
 impl Otlp {
     /// Creates a client without connecting. Servers of `https://` are verified against the authorities of the system.
-    pub(super) fn new(endpoint: &str, service: String, node_id: NodeId) -> Result<Self, ExportError> {
-        let authorities = match endpoint.starts_with("https://") {
+    pub(super) fn new(endpoint: &str, service: &str, node_id: NodeId) -> Result<Self, ExportError> {
+        let variables = Variables(|name: &str| std::env::var(name).ok());
+        let url = variables.url(endpoint);
+        let authorities = match url.starts_with("https://") {
             true => rustls_native_certs::load_native_certs().certs,
             // The library requires a TLS configuration, although plain HTTP does not use it.
             false => Vec::new(),
@@ -57,36 +60,45 @@ impl Otlp {
             .map_err(|error| ExportError(error.to_string()))?;
         Ok(Self {
             http,
-            url: format!("{}/v1/traces", endpoint.trim_end_matches('/')),
-            headers: headers(&std::env::var(HEADERS).unwrap_or_default())?,
-            service,
-            node_id,
+            url,
+            headers: variables.headers()?,
+            resource: variables.resource(service, node_id),
+            resumes_at: Mutex::new(Instant::now()),
         })
     }
 
     /// Sends spans. Returns how many of them the collector rejected.
     pub(super) async fn send(&self, spans: &[Span]) -> Result<u64, ExportError> {
-        let body = json::request(&self.service, self.node_id, spans).to_string();
+        let body = json::request(&self.resource, spans).to_string();
         let mut attempt = 1;
         loop {
+            let resumes_at = *self.resumes_at.lock();
+            tokio::time::sleep_until(resumes_at).await;
             let request = self.http.post(&self.url).headers(self.headers.clone());
-            let answer = request
-                .header(CONTENT_TYPE, "application/json")
-                .body(body.clone())
-                .send()
-                .await
-                .map_err(|error| unanswered(&error))?;
-            let status = answer.status();
-            if status.is_success() {
-                return Ok(rejected(answer).await);
-            }
-            let Some(pause) = pause(&answer, attempt).filter(|_| attempt < ATTEMPTS) else {
-                return Err(ExportError(format!("the collector answered {status}")));
+            let request = request.header(CONTENT_TYPE, "application/json").body(body.clone());
+            let (error, pause) = match request.send().await {
+                Ok(answer) if answer.status().is_success() => return Ok(rejected(answer).await),
+                Ok(answer) => {
+                    let error = ExportError(format!("the collector answered {}", answer.status()));
+                    (error, pause(&answer, attempt))
+                }
+                Err(error) => (unanswered(&error), is_closed(&error).then(|| PAUSE_FIRST * attempt)),
             };
-            tokio::time::sleep(pause).await;
+            let Some(pause) = pause else {
+                return Err(error);
+            };
+            *self.resumes_at.lock() = Instant::now() + pause;
+            if attempt == ATTEMPTS {
+                return Err(error);
+            }
             attempt += 1;
         }
     }
+}
+
+/// Returns whether an open connection has ended without an answer, as when a collector closes an idle one.
+fn is_closed(error: &reqwest::Error) -> bool {
+    error.is_request() && !error.is_connect() && !error.is_timeout()
 }
 
 /// Describes an error without an answer. Its first cause says most, for example that the connection was refused.
@@ -107,8 +119,8 @@ fn pause(answer: &Response, attempt: u32) -> Option<Duration> {
     );
     let asked = answer.headers().get(RETRY_AFTER);
     let asked = asked.and_then(|value| value.to_str().ok()?.trim().parse().ok());
-    let pause = asked.map_or(Duration::from_millis(200) * attempt, Duration::from_secs);
-    (may_pass && pause <= PAUSE_MAX).then_some(pause)
+    let pause = asked.map_or(PAUSE_FIRST * attempt, Duration::from_secs);
+    may_pass.then_some(pause.min(PAUSE_MAX))
 }
 
 /// Returns how many spans a successful response reports as rejected.
@@ -128,24 +140,6 @@ async fn rejected(mut answer: Response) -> u64 {
     }
 }
 
-/// Parses `name=value,name=value`, with percent-encoding in the values. The error omits the values, because they may be
-/// secret.
-fn headers(text: &str) -> Result<HeaderMap, ExportError> {
-    let mut headers = HeaderMap::new();
-    let text = clean(text, Origin::Variable);
-    for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let name: Result<HeaderName, _> = name.trim().parse();
-        let value = HeaderValue::from_bytes(&percent_decode_str(value.trim()).collect::<Vec<_>>());
-        let (Ok(name), Ok(mut value)) = (name, value) else {
-            return Err(ExportError(format!("{HEADERS} must be name=value,name=value")));
-        };
-        value.set_sensitive(true);
-        headers.insert(name, value);
-    }
-    Ok(headers)
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -157,37 +151,42 @@ mod tests {
     async fn an_error_names_its_first_cause() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
-        let otlp = Otlp::new(&endpoint, "test".to_owned(), NodeId::new(1)).unwrap();
+        let otlp = Otlp::new(&endpoint, "test", NodeId::new(1)).unwrap();
         let answer = async {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
-            stream
-                .write_all(b"220 this is a mail server\r\n\r\n")
-                .await
-                .unwrap();
-            stream
+            let mut streams = Vec::new();
+            for _ in 0..ATTEMPTS {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+                stream.write_all(b"220 this is a mail server\r\n\r\n").await.unwrap();
+                streams.push(stream);
+            }
+            streams
         };
-        let (sent, _stream) = tokio::join!(otlp.send(&[]), answer);
+        let (sent, _streams) = tokio::join!(otlp.send(&[]), answer);
         let error = sent.unwrap_err().to_string();
         assert!(error.contains("invalid HTTP version"), "{error}");
     }
 
-    #[test]
-    fn values_of_headers_are_percent_decoded() {
-        let read = headers("\"Authorization=Basic%20a+b%3D,x-list=1%2C2,x-part=5%\"\r").unwrap();
-        assert_eq!(read["authorization"], "Basic a+b=");
-        assert_eq!(read["x-list"], "1,2");
-        assert_eq!(read["x-part"], "5%");
-        assert!(headers("a=b%0D%0Ac").is_err());
-    }
-
-    #[test]
-    fn headers_are_read_as_pairs_and_kept_out_of_debug_texts() {
-        let read = headers(" x-api-key=secret=1 , x-team=a,").unwrap();
-        assert_eq!(read.get("x-api-key").unwrap(), "secret=1");
-        assert_eq!(read.len(), 2);
-        assert!(!format!("{read:?}").contains("secret"));
-        assert!(headers("").unwrap().is_empty());
-        assert!(headers("a b=c").is_err());
+    #[tokio::test]
+    async fn a_batch_outlasts_a_closed_connection_and_the_pause_that_the_collector_asks_for() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let otlp = Otlp::new(&endpoint, "test", NodeId::new(1)).unwrap();
+        let collector = async {
+            let mut arrivals = Vec::new();
+            for status in [None, Some("429 Busy\r\nretry-after: 1"), Some("200 OK")] {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+                arrivals.push(Instant::now());
+                if let Some(status) = status {
+                    let answer = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+                    stream.write_all(answer.as_bytes()).await.unwrap();
+                }
+            }
+            arrivals
+        };
+        let (sent, arrivals) = tokio::join!(otlp.send(&[]), collector);
+        assert_eq!(sent, Ok(0));
+        assert!(arrivals[2] - arrivals[1] >= Duration::from_secs(1));
     }
 }

@@ -40,8 +40,7 @@ impl Shared {
         let id = self.sampler.span_id();
         let mut span =
             Span::new(name.into(), SpanKind::Internal, parent.trace_id(), id).under(Some(parent.span_id()));
-        span.start_unix_nanos = self.unix_nanos(time.start);
-        span.end_unix_nanos = self.unix_nanos(time.end.max(time.start));
+        self.clock.stamp(&mut span, time);
         span.attributes = vec![
             ("concord.node.id", node_id.get().into()),
             ("concord.raft.index", entry.index.get().into()),

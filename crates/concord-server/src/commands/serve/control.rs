@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use concord_cli::CliError;
 use concord_kv::interface::directory::is_locked;
-use concord_kv::interface::directory::server::{PROCESS_ID, SOCKET, ServerRecord};
+use concord_kv::interface::directory::server::{self, PROCESS_ID, SOCKET, ServerRecord};
 
 use super::check;
 use super::directory::{HERE, pause, unusable};
@@ -101,7 +101,13 @@ fn check_refusal(server: &ServerRecord) -> Result<(), CliError> {
 /// `concord serve --stop`
 pub(super) fn stop(path: &Path) -> Result<(), CliError> {
     std::env::set_current_dir(path).map_err(|error| unusable(path, error))?;
-    end(path, Request::Stop)
+    end(path, Request::Stop)?;
+    // The record goes a moment before the process, which keeps the directory busy.
+    let began = Instant::now();
+    while server::is_changing(Path::new(HERE)) && began.elapsed() < AGAIN_TIMEOUT {
+        pause();
+    }
+    Ok(())
 }
 
 /// The first half of `concord serve --restart`. An ordinary start then waits for the server, or starts one.
@@ -125,6 +131,23 @@ pub(super) fn restart(path: &Path) -> Result<(), CliError> {
         }
     }
     restart_in_process(path)
+}
+
+/// Says so if the server that has replaced `before` has raised the machine version.
+pub(super) fn report_upgrade(path: &Path, before: Option<&ServerRecord>) {
+    let Some(server) = ServerRecord::running(path) else {
+        return;
+    };
+    if before.is_some_and(|before| before.start == server.start) {
+        return;
+    }
+    if let (Some(from), Some(to)) = (server.raised_from, server.upgrades_to) {
+        // The restart has succeeded, also if standard error is closed.
+        drop(writeln!(
+            io::stderr(),
+            "note: raised the machine version of the store from {from} to {to}. Earlier releases can no longer open it"
+        ));
+    }
 }
 
 /// Returns when the running server has started its program again, or has ended.

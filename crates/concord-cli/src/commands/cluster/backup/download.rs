@@ -16,6 +16,7 @@ use tempfile::NamedTempFile;
 use super::{BACKUPS, described, encryption, key_id, place, storage};
 use crate::args::Consistency;
 use crate::error::CliError;
+use crate::input::Binary;
 use crate::output::progress::Progress;
 use crate::session::Session;
 use crate::{input, os, temporary_file};
@@ -71,11 +72,28 @@ impl Destination {
             }
             match fs::read_link(&path) {
                 Ok(target) => path.set_file_name(target),
-                Err(_) => return Ok(Self::File(path)),
+                Err(_) => return check_replaceable(&path).map(|()| Self::File(path)),
             }
         }
         Err(io::Error::other("too many symbolic links"))
     }
+}
+
+/// Checks that a path has no file, an empty one or a backup. Any other may be a key, or a file of a store.
+fn check_replaceable(path: &Path) -> io::Result<()> {
+    let head = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        // A script may have created it for writing only.
+        Err(_) if fs::metadata(path).is_ok_and(|file| file.len() == 0) => return Ok(()),
+        opened => input::head(&opened?)?,
+    };
+    if head.is_empty() || Binary::of(&head) == Some(Binary::Backup) {
+        return Ok(());
+    }
+    Err(io::Error::new(
+        io::ErrorKind::AlreadyExists,
+        "it exists, and is no backup: name another file, or delete this one first",
+    ))
 }
 
 /// Writes a new backup to a file or a stream, and reports it. With a key, it encrypts the backup.
@@ -123,7 +141,7 @@ pub(super) async fn to(
         ),
     };
     if key_id.is_none()
-        && let Some(id) = key_of_cluster(session).await
+        && let Some(Value::String(id)) = key_of_cluster(session).await
     {
         session.out.hint(&format!(
             "warning: this backup is plain, although the cluster encrypts its own with the key {id}. To encrypt it, use \
@@ -136,17 +154,10 @@ pub(super) async fn to(
     }
 }
 
-/// Returns the key with which a node encrypts. The backup is complete, so a failure only omits a warning.
-async fn key_of_cluster(session: &Session) -> Option<String> {
+/// Returns the id of the key with which a node encrypts, or null. `None` if the node does not tell this caller.
+pub(super) async fn key_of_cluster(session: &Session) -> Option<Value> {
     let answer = session.client.send(&Request::get("/api/v1/status")).await.ok()?;
-    Some(
-        answer
-            .data::<Value>()
-            .ok()?
-            .get("backup_key_id")?
-            .as_str()?
-            .to_owned(),
-    )
+    answer.data::<Value>().ok()?.get("backup_key_id").cloned()
 }
 
 /// Downloads the answer into a file, encrypts it if there is a key, and verifies the file.
@@ -216,6 +227,8 @@ async fn pieces(
 /// Gives the file its final name, durably.
 fn land(file: NamedTempFile, to: &Path) -> io::Result<()> {
     BackupDisk::sync(file.as_file())?;
+    // The download may have taken long.
+    check_replaceable(to)?;
     file.persist(to)?;
     BackupDisk::default().sync_dir(temporary_file::directory_of(to))
 }

@@ -22,6 +22,12 @@ pub(crate) fn of(args: &EncryptionArgs, config: Option<&Path>) -> Result<Encrypt
     Ok(node_settings::backup_keys(args.encryption_key_file.clone(), config)?.encryption_keys()?)
 }
 
+/// Returns whether the flag or a variable names keys, usable or not.
+pub(super) fn are_given(args: &EncryptionArgs) -> bool {
+    let named = node_settings::backup_keys(args.encryption_key_file.clone(), None);
+    !named.is_ok_and(|named| named.encryption_key_file.is_none() && named.encryption_key.is_none())
+}
+
 /// `concord backup new-key FILE`
 pub(super) fn create(path: &Path, output: Output) -> Result<(), CliError> {
     if input::is_standard(path) {

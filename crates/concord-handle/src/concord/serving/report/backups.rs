@@ -34,6 +34,10 @@ pub struct BackupBody {
     counts: BTreeMap<String, u64>,
     /// The id of the key with which the stored file is encrypted. Null if it is plain. A download is always plain.
     key_id: Option<String>,
+    /// The names of the backups that the retention has deleted after this new one. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(required = false))]
+    pub(super) removed: Vec<String>,
 }
 
 impl From<BackupInfo> for BackupBody {
@@ -50,6 +54,7 @@ impl From<BackupInfo> for BackupBody {
             product: backup.product,
             counts: backup.counts,
             key_id: backup.key_id,
+            removed: Vec::new(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A command as a client of `concord serve`: it starts that server, keeps it, and waits for its overdue work (ADR 143).
+//! A command as a client of `concord serve`: it starts that server, keeps it, waits for its overdue work, and ends it.
 //!
 //! The calls of the command use the socket for guests, as with any other owner. Not here: which commands are clients
 //! (`Survey::needs_server`), and running the program (`concord-cli`).
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_node::OpenError;
-use concord_node::directory::server::{SOCKET, ServerRecord};
+use concord_node::directory::server::{self, SOCKET, ServerRecord};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
@@ -22,6 +22,10 @@ const FINISH: &[u8] = b"POST /finish HTTP/1.0\r\n\r\n";
 /// The server answers each second while it works.
 const FINISH_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const FINISH_REQUESTS_MAX: usize = 600;
+const LEAVE: &[u8] = b"POST /leave HTTP/1.0\r\n\r\n";
+/// How long a server without overdue work may take to end, and the pause between two looks at it.
+const END_TIMEOUT: Duration = Duration::from_secs(60);
+const END_PAUSE: Duration = Duration::from_millis(1);
 
 /// Runs `concord serve` on a directory, and returns when a server accepts connections. Blocks.
 pub type StartServer = Arc<dyn Fn(&Path) -> Result<(), OpenError> + Send + Sync>;
@@ -31,6 +35,8 @@ pub(super) struct Client {
     start: StartServer,
     /// The result of the last attempt to reach the server.
     reached: Mutex<Option<Result<(), String>>>,
+    /// The start of the server that this command has started.
+    started: Mutex<Option<u64>>,
 }
 
 impl Client {
@@ -38,6 +44,7 @@ impl Client {
         Self {
             start,
             reached: Mutex::default(),
+            started: Mutex::default(),
         }
     }
 
@@ -53,9 +60,29 @@ impl Client {
             return Ok(());
         }
         let start = Arc::clone(&self.start);
-        let directory = directory.to_owned();
-        let started = tokio::task::spawn_blocking(move || start(&directory)).await;
-        started.map_err(|_| OpenError::NoRuntime)?
+        let path = directory.to_owned();
+        let started = tokio::task::spawn_blocking(move || start(&path)).await;
+        started.map_err(|_| OpenError::NoRuntime)??;
+        // A service may have come up in the meantime.
+        let server = ServerRecord::running(directory).filter(|server| server.is_detached);
+        *self.started.lock() = server.map(|server| server.start);
+        Ok(())
+    }
+
+    /// Ends the server if this command has started it, and is its only client. So the next line of a script may unmount or
+    /// copy the directory, or change its settings. After an error, the server ends when it is idle.
+    pub(super) async fn end_server(&self, directory: &Path) {
+        let started = *self.started.lock();
+        let runs = || ServerRecord::running(directory).is_some_and(|server| Some(server.start) == started);
+        if !runs() || ask(directory, LEAVE).await != Some(*b"204") {
+            return;
+        }
+        let ended = async {
+            while runs() || server::is_changing(directory) {
+                sleep(END_PAUSE).await;
+            }
+        };
+        drop(timeout(END_TIMEOUT, ended).await);
     }
 
     /// Returns the result of the last call of [`Client::reach`].
@@ -64,14 +91,22 @@ impl Client {
     }
 }
 
-/// Holds a connection until this future is dropped. Without one, the server would end as idle under a long command.
-pub(super) async fn keep_server(directory: &Path) {
+/// Holds a connection in `kept`. Without one, the server would end as idle under a long command.
+pub(super) async fn keep_server(directory: &Path, kept: &mut Option<os::Stream>) {
     loop {
-        if let Ok(mut connection) = os::connect(directory, SOCKET).await {
+        if let Ok(connection) = os::connect(directory, SOCKET).await {
             // The server sends nothing, so this returns when it closes the connection.
-            drop(connection.read(&mut [0]).await);
+            drop(kept.insert(connection).read(&mut [0]).await);
+            *kept = None;
         }
         sleep(CONNECT_PAUSE).await;
+    }
+}
+
+/// Returns when the server has closed a connection too, so that it does not take that for another client.
+pub(super) async fn close(mut connection: os::Stream) {
+    if connection.shutdown().await.is_ok() {
+        drop(timeout(FINISH_ANSWER_TIMEOUT, connection.read(&mut [0])).await);
     }
 }
 
@@ -82,19 +117,22 @@ pub(super) async fn await_overdue(directory: &Path) {
     }
     for _ in 0..FINISH_REQUESTS_MAX {
         // After an error, the next server does the work.
-        if !matches!(
-            timeout(FINISH_ANSWER_TIMEOUT, is_working(directory)).await,
-            Ok(Ok(true))
-        ) {
+        if ask(directory, FINISH).await != Some(*b"202") {
             return;
         }
     }
 }
 
-async fn is_working(directory: &Path) -> io::Result<bool> {
-    let mut connection = os::connect(directory, SOCKET).await?;
-    connection.write_all(FINISH).await?;
-    let mut status = *b"HTTP/1.0 000";
-    connection.read_exact(&mut status).await?;
-    Ok(status.ends_with(b" 202"))
+/// Returns the status of the answer, when the server has closed the connection.
+async fn ask(directory: &Path, request: &[u8]) -> Option<[u8; 3]> {
+    let exchange = async {
+        let mut connection = os::connect(directory, SOCKET).await?;
+        connection.write_all(request).await?;
+        let mut line = *b"HTTP/1.0 000";
+        connection.read_exact(&mut line).await?;
+        tokio::io::copy(&mut connection, &mut tokio::io::sink()).await?;
+        io::Result::Ok(line)
+    };
+    let line = timeout(FINISH_ANSWER_TIMEOUT, exchange).await.ok()?.ok()?;
+    line.last_chunk().copied()
 }

@@ -41,6 +41,9 @@ impl Discovery {
         concord_raft::tasks::spawn_alone(async move {
             let ended = self.run(found, stop, &end.0).await;
             end.1.close();
+            if let Some(client) = &self.client {
+                client.end_server(self.directory.path()).await;
+            }
             drop(end.0.ended.set(ended));
         });
         let guest = GuestHandle {
@@ -98,14 +101,18 @@ impl Discovery {
             calls.await;
             return;
         }
+        let mut kept = None;
         let is_stopped = tokio::select! {
             biased;
             // The second future has no end.
             ended = calls => ended.is_none(),
-            () = client::keep_server(self.directory.path()) => false,
+            () = client::keep_server(self.directory.path(), &mut kept) => false,
         };
         if is_stopped {
             client::await_overdue(self.directory.path()).await;
+            if let Some(connection) = kept {
+                client::close(connection).await;
+            }
         }
     }
 

@@ -2,9 +2,11 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use concord_raft::os::OsDisk;
+use concord_raft::ports::Disk as _;
 use serde::{Deserialize, Serialize};
 
-use super::{Here, absolute, of_original, text_of};
+use super::{ARCHIVE_FOLDER, Here, absolute, of_original, text_of};
 use crate::os;
 
 /// A folder. One inside the data directory has a relative path, so that it moves with that.
@@ -18,6 +20,10 @@ pub(in crate::lifecycle::directory) struct Folder {
     created_ns: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     volume: Option<u64>,
+    /// In a folder of backups: the name of the newest one, or else of an archive. Empty if it has never had either. `None` if
+    /// nobody has looked, as in a record of release 0.9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    newest: Option<String>,
 }
 
 impl Folder {
@@ -28,6 +34,7 @@ impl Folder {
             inode: os::inode_of(path),
             created_ns: os::created_ns(path),
             volume: os::volume_id(path),
+            newest: None,
         }
     }
 
@@ -45,6 +52,7 @@ impl Folder {
             inode: None,
             created_ns: None,
             volume: None,
+            newest: None,
         }
     }
 
@@ -58,9 +66,48 @@ impl Folder {
         self.inode.is_some()
     }
 
-    /// Returns whether its file system records the creation of files. Others may also change their inodes at each mount.
-    pub(in crate::lifecycle::directory) const fn has_lasting_identity(&self) -> bool {
-        self.created_ns.is_some()
+    /// Notes the newest backup. An emptied folder keeps the last name, so that it never counts as new again. Blocks.
+    pub(in crate::lifecycle::directory) fn note_backups(&mut self) {
+        let names = self.backup_names();
+        let newest = names.into_iter().max_by_key(|name| (is_backup(name), name.clone()));
+        self.newest = newest.or(self.newest.take()).or(Some(String::new()));
+    }
+
+    /// Takes the place of `earlier` as the folder of the backups. Blocks.
+    pub(in crate::lifecycle::directory) fn continuing(mut self, earlier: &Self) -> Self {
+        self.newest.clone_from(&earlier.newest);
+        self.note_backups();
+        self
+    }
+
+    /// Returns whether `found` is this folder of backups. Blocks.
+    ///
+    /// Its content decides, because an overlay or a new mount gives it another inode and time of creation. An unchanged
+    /// folder needs no content, because a script may move each backup away.
+    pub(in crate::lifecycle::directory) fn is_continued_by(&self, found: &Self) -> bool {
+        if !found.exists() {
+            return false;
+        }
+        if self.is_identical(found) {
+            return true;
+        }
+        let names = found.backup_names();
+        match self.newest.as_deref() {
+            None | Some("") => !names.is_empty(),
+            Some(newest) => names.iter().any(|name| is_same_or_later(name, newest)),
+        }
+    }
+
+    /// Returns whether this folder has never had a backup to recognize it by, and `found` may be on its volume.
+    pub(in crate::lifecycle::directory) fn is_unused_like(&self, found: &Self) -> bool {
+        self.newest.as_deref() == Some("") && found.exists() && self.volume == found.volume
+    }
+
+    /// Returns the backups and archives that a node has written. A file from `backup create --to` does not count.
+    fn backup_names(&self) -> Vec<String> {
+        let mut names = OsDisk.list(Path::new(&self.path)).unwrap_or_default();
+        names.retain(|name| is_backup(name) || name.starts_with(ARCHIVE_FOLDER));
+        names
     }
 
     pub(in crate::lifecycle::directory) fn is_outside(&self) -> bool {
@@ -100,7 +147,7 @@ impl Folder {
         if !here.is_original {
             return Err(of_original(&format!("{setting} ({})", self.path)));
         }
-        if self.exists() && self.is_identical(&self.present()) {
+        if self.exists() && self.is_continued_by(&self.present()) {
             return Ok(path);
         }
         // The program creates a new folder when it needs it. This process does so only if it has that volume.
@@ -115,6 +162,17 @@ impl Folder {
     }
 }
 
+/// The name of a backup is `TIME-rREVISION-nNODE.backup`, and sorts by its time.
+fn is_backup(name: &str) -> bool {
+    name.contains("Z-r") && name.ends_with(".backup")
+}
+
+/// A node that is killed after a backup may have removed the recorded one, and not yet have recorded the new one.
+fn is_same_or_later(name: &str, recorded: &str) -> bool {
+    let is_of_same_node = name.rsplit('-').next() == recorded.rsplit('-').next();
+    name == recorded || (is_backup(name) && is_of_same_node && name > recorded)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,6 +184,7 @@ mod tests {
             inode: Some(inode),
             created_ns,
             volume,
+            newest: None,
         };
         let recorded = folder(12, Some(5), Some(1));
         for (found, is_identical) in [
@@ -138,6 +197,35 @@ mod tests {
             (folder(12, None, None), true),
         ] {
             assert_eq!(recorded.is_identical(&found), is_identical, "{found:?}");
+        }
+    }
+
+    #[test]
+    fn a_folder_of_backups_is_recognized_by_its_newest_one() {
+        const NEWEST: &str = "20270102T000000.000Z-r9-n7.backup";
+        for (recorded, content, is_continued) in [
+            (Some(NEWEST), NEWEST, true),
+            (Some(NEWEST), "20270103T000000.000Z-r12-n7.backup", true),
+            // Old backups under a mount point, and those of another store.
+            (Some(NEWEST), "20270101T000000.000Z-r2-n7.backup", false),
+            (Some(NEWEST), "20270103T000000.000Z-r12-n8.backup", false),
+            (Some(NEWEST), "by-hand.backup", false),
+            (Some("archive-a"), "archive-a", true),
+            (Some("archive-a"), "archive-b", false),
+            // A record of release 0.9.
+            (None, NEWEST, true),
+            (None, "lost+found", false),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            std::fs::write(root.path().join(content), "").unwrap();
+            let found = Folder::at(root.path());
+            let known = Folder {
+                inode: Some(0),
+                newest: recorded.map(str::to_owned),
+                ..found.clone()
+            };
+            assert_eq!(known.is_continued_by(&found), is_continued, "{recorded:?} {content}");
+            assert!(!known.is_unused_like(&found));
         }
     }
 }

@@ -144,6 +144,14 @@ impl Keeper {
             (true, None, _) | (false, _, None) => {}
         }
         own.measure_unused(&self.data_dir);
+        // A command recognizes the folder of an application by this backup. The server keeps its own folder.
+        if self.backup_folder.is_none()
+            && own.here(&self.data_dir).is_original
+            && let Some(folder) = own.backup_folder()
+            && folder.is_identical(&folder.present())
+        {
+            folder.note_backups();
+        }
         own
     }
 
