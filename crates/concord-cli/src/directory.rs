@@ -175,7 +175,10 @@ impl Directory {
 fn token(file: Option<&Path>) -> Result<Option<Zeroizing<String>>, CliError> {
     let token = input::token(file)?;
     if let (Some(path), None) = (file, &token) {
-        let message = format!("{} has no token: correct the file, or omit `--token-file`", path.display());
+        let message = format!(
+            "{} has no token: correct the file, or omit `--token-file`",
+            path.display()
+        );
         return Err(CliError::request("unauthorized", message));
     }
     Ok(token)

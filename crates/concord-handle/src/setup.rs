@@ -142,6 +142,9 @@ impl Setup {
 #[cfg(feature = "remote")]
 fn remote(variables: &mut Variables) -> Result<Setup, SetupError> {
     let mut config = crate::RemoteConfig::new(variables.list("ENDPOINTS")?.unwrap_or_default());
+    if let Some(path) = variables.path("TOKEN_FILE")? {
+        config = config.token_file(path);
+    }
     if let Some(token) = variables.text("TOKEN") {
         config = config.token(token);
     }

@@ -21,6 +21,42 @@
 //! # }
 //! ```
 //!
+//! A [`Table`] has the records of one type, and [`Concord::transaction`] changes several together:
+//!
+//! ```no_run
+//! # async fn example(db: concord_kv::Concord) -> Result<(), concord_kv::Error> {
+//! let stock = db.table::<u32>("stock:");
+//! stock.put("apples", &3).await?;
+//! db.transaction(async |tx| {
+//!     let apples = tx.get(&stock, "apples").await?.unwrap_or(0);
+//!     tx.put(&stock, "apples", &0)?;
+//!     tx.put(&stock, "pies", &apples)
+//! }).await
+//! # }
+//! ```
+//!
+//! Three processes with these settings form a cluster. Each names its own address first:
+//!
+//! ```no_run
+//! use concord_kv::{Concord, Config, PeerConfig, Secret};
+//!
+//! # async fn example(secret: Secret) -> Result<(), Box<dyn std::error::Error>> {
+//! let peers = PeerConfig::new("10.0.0.1:4100", secret).seeds(["10.0.0.1:4100", "10.0.0.2:4100", "10.0.0.3:4100"]);
+//! let db = Concord::open(Config::at("/var/lib/my-app").peers(peers)).await?;
+//! db.wait_until_ready(std::time::Duration::from_secs(60)).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | to | see |
+//! | --- | --- |
+//! | read and write keys | [`Concord::get`], [`Concord::put`], [`Concord::scan`], [`Concord::txn`] |
+//! | follow changes | [`Concord::watch`], [`Table::mirror`] |
+//! | coordinate processes | [`Concord::lock`], [`Concord::election`], [`Concord::registry`] |
+//! | run jobs | [`Concord::queue`] |
+//! | take the settings from variables | [`Concord::from_env`] |
+//! | work without an async runtime | [`blocking`] |
+//!
 //! | feature | adds | on by default |
 //! | --- | --- | --- |
 //! | `remote` | `Concord::connect`: the same handle for remote servers | no |

@@ -120,7 +120,12 @@ impl Calls {
             timeout,
         } = config;
         let Some(path) = token_file else {
-            return Ok(Self::new(Client::secured(endpoints, timeout, &tls, token.as_deref())?));
+            return Ok(Self::new(Client::secured(
+                endpoints,
+                timeout,
+                &tls,
+                token.as_deref(),
+            )?));
         };
         let unusable = |reason: String| Error::invalid_request(format!("{} {reason}", path.display()));
         let token = concord_input::secret::read_credential(&path);
@@ -391,7 +396,9 @@ impl Calls {
                     };
                     (self.shared.link.send(attempt), token_version)
                 });
-                let next = self.shared.next(endpoint, &mut deliveries, patience, failover.is_write);
+                let next = self
+                    .shared
+                    .next(endpoint, &mut deliveries, patience, failover.is_write);
                 let failure = match next.await {
                     Ok(answer) => return Ok((answer, endpoint, deliveries)),
                     Err(failure) => failure,

@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Path, Query, State};
 use axum::http::{StatusCode, Uri, request::Parts};
+use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use concord_kv::lease::LeaseId;
 use concord_kv::{Concord, Error, ErrorKind, Table, Value};
+use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 
 /// A handle with the rights of the request's token.
@@ -92,6 +95,20 @@ async fn by_host(
     Ok(Json(rows.into_iter().map(|row| row.id).collect()))
 }
 
+/// Completes at the signal.
+type Stop = Shared<BoxFuture<'static, ()>>;
+
+async fn changes(
+    Caller(db): Caller,
+    Path(tenant): Path<String>,
+    Extension(stop): Extension<Stop>,
+) -> Reply<Response> {
+    let watcher = settings(&db, &tenant).watch().await?;
+    let events = watcher.events().map_ok(|change| Event::default().data(change.id));
+    let stream = Sse::new(events.take_until(stop)).keep_alive(KeepAlive::default());
+    Ok(stream.into_response())
+}
+
 async fn register(
     Caller(db): Caller,
     Path((tenant, service, instance)): Path<(String, String, String)>,
@@ -122,16 +139,18 @@ async fn discover(
     Ok(Json(addresses))
 }
 
-fn routes(db: Concord) -> Router {
+fn routes(db: Concord, stop: Stop) -> Router {
     Router::new()
         .route("/tenants/{tenant}", post(add_tenant))
         .route("/settings/{tenant}/{name}", get(read).put(set))
+        .route("/changes/{tenant}", get(changes))
         .route("/hosts/{tenant}/{host}", get(by_host))
         .route("/services/{tenant}/{service}", get(discover))
         .route("/services/{tenant}/{service}/{instance}", put(register))
         .route("/leases/{lease}", put(renew))
         .route("/metrics", get(metrics))
         .route("/ready", get(ready))
+        .layer(Extension(stop))
         .with_state(db)
 }
 
@@ -189,18 +208,22 @@ async fn serve(db: &Concord, address: &str) -> Result<(), Box<dyn std::error::Er
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
     #[cfg(windows)]
     let mut terminate = tokio::signal::windows::ctrl_close()?;
-    let stop = async move {
+    let signal = async move {
         tokio::select! {
             biased;
             _ = terminate.recv() => {}
             _ = tokio::signal::ctrl_c() => {}
         }
     };
+    let stop = signal.boxed().shared();
     db.ensure_index(BY_HOST, "$.host").await?; // No prefix: it serves all tenants.
     let listener = tokio::net::TcpListener::bind(address).await?;
+    let server = axum::serve(listener, routes(db.clone(), stop.clone()));
     tokio::select! {
         biased;
-        served = axum::serve(listener, routes(db.clone())).with_graceful_shutdown(stop) => Ok(served?),
+        served = server.with_graceful_shutdown(stop.clone()) => Ok(served?),
+        // A client that does not read its response must not delay the handover.
+        () = stop.then(|()| tokio::time::sleep(Duration::from_secs(10))) => Ok(()),
         reason = db.stopped() => Err(format!("the node has stopped: {}", reason?).into()),
     }
 }

@@ -141,7 +141,10 @@ mod tests {
         // An object that looks like the form of such a number stays an object.
         let object = r#"{"$serde_json::private::Number":"9.50"}"#;
         assert_eq!(round_trip(object), object);
-        assert_eq!(unchecked_json(&packed_from_json(object).unwrap()).unwrap(), object);
+        assert_eq!(
+            unchecked_json(&packed_from_json(object).unwrap()).unwrap(),
+            object
+        );
     }
 
     #[test]

@@ -164,6 +164,8 @@ fn merged<T: Serialize + DeserializeOwned>(
 /// Returns what `T` writes after it has read these bytes, or serde's message. A map may repeat a name.
 fn read_back<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Vec<u8>, String> {
     let from_text = || serde_json::from_str(&unchecked_json(bytes)?);
-    let row: T = direct::read(bytes).map_or_else(from_text, Ok).map_err(|error| error.to_string())?;
+    let row: T = direct::read(bytes)
+        .map_or_else(from_text, Ok)
+        .map_err(|error| error.to_string())?;
     pack(&row, Rules::Json).map_err(|error| error.to_string())
 }

@@ -24,7 +24,13 @@ const OURS: [(&str, &[&str]); 29] = [
     ),
     (
         "concord-remote",
-        &["concord-api", "concord-core", "concord-dns", "concord-input", "concord-tls"],
+        &[
+            "concord-api",
+            "concord-core",
+            "concord-dns",
+            "concord-input",
+            "concord-tls",
+        ],
     ),
     (
         "concord-handle",

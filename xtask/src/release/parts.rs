@@ -107,6 +107,12 @@ pub(super) const PARTS: &[Part] = &[
     part("simulation", "xtask sim", ""),
     part("traces", "xtask sim --traces", ""),
     part("planted-bugs", "xtask sim --mutants", ""),
+    part(
+        "difficult-host",
+        "cargo test --quiet --locked --no-fail-fast --tests --package concord-value --package concord-handle \
+         --package concord-kv --features serde_json/arbitrary_precision,serde_json/preserve_order",
+        "",
+    ),
     part("packages", "xtask packages", "git tar"),
     part(
         "install",

@@ -12,14 +12,14 @@ use concord_core::namespace::SharedQuota;
 
 use super::access::has_ended;
 use super::stored::{self, StoredToken};
-use super::succession::FIRST_REVISIONS;
+use super::succession::{FIRST_REVISIONS, NONCES};
 use super::{Edit, Policy, Records};
 
 /// The kinds of record that no decision about rights reads.
 const NEUTRAL: [&[u8]; 4] = [stored::TOTALS, stored::RECEIPTS, stored::SEAL, stored::FORMER];
 
 /// The kinds of record whose creation narrows no existing principal. The first ACL of a built-in role would.
-const GRANTING: [&[u8]; 7] = [
+const GRANTING: [&[u8]; 8] = [
     stored::TOKENS,
     stored::NAMES,
     stored::PASSWORDS,
@@ -27,6 +27,7 @@ const GRANTING: [&[u8]; 7] = [
     stored::TENANTS,
     SharedQuota::KEY_PREFIX,
     FIRST_REVISIONS,
+    NONCES,
 ];
 
 impl<R: Records> Policy<R> {

@@ -13,6 +13,7 @@
 //! q <id of a tenant>           its quotas of leases and watches: see `concord_core::namespace::SharedQuota`
 //! d <2 bytes>                  version, revision of the last deletion of a tenant whose id has this start of its SHA-256
 //! h <id of a tenant>           version, the oldest revision that its tokens may read
+//! w <id of a tenant>           version, a random number from its creation
 //! v                            version, revision of the restore that the records `h` account for, policy revision after it
 //! c                            version, the numbers of tokens, roles, ACLs and tenants
 //! u <id of a secret>           version, the last day on which it was used
@@ -481,6 +482,11 @@ pub(super) fn decode_revision(key: &[u8], record: &[u8]) -> Result<Revision, Unr
     let (version, revision) = decode(key, record)?;
     check_version(key, version)?;
     Ok(Revision::new(revision))
+}
+
+/// The record is only compared, and never decoded.
+pub(super) fn encode_nonce(random: u64) -> Bytes {
+    encode(&(VERSION, random))
 }
 
 pub(super) fn encode_reopened(restore: Revision, policy_revision: u64) -> Bytes {

@@ -21,6 +21,8 @@ use crate::name::Name;
 
 /// The start of the keys of first revisions.
 pub(super) const FIRST_REVISIONS: &[u8] = b"h";
+/// The start of the keys of the random numbers that tell tenants apart.
+pub(super) const NONCES: &[u8] = b"w";
 
 /// The first revisions of the tenants that exist both before and after a restore.
 #[derive(Debug)]
@@ -30,16 +32,33 @@ pub struct KeptPasts {
     first_revisions: BTreeMap<TenantId, Revision>,
 }
 
-/// What distinguishes the tenants that have had one id, in any cluster: the policy revision and the time of the creation.
-type Birth = (u64, Timestamp);
+/// What distinguishes the tenants that have had one id, in any cluster.
+#[derive(PartialEq, Eq)]
+struct Birth {
+    policy_revision: u64,
+    created_at: Timestamp,
+    /// One script can give two clusters the same revision and time. `None` for a tenant from before release 0.10.
+    nonce: Option<Bytes>,
+}
 
 impl Policy<&ReadView> {
     /// Returns the edits that end the past of a tenant. Add them to the change that deletes it.
     #[doc(hidden)]
     #[must_use]
-    pub fn end_past(&self, id: &TenantId) -> [Edit; 2] {
+    pub fn end_past(&self, id: &TenantId) -> [Edit; 3] {
         let now = stored::encode_revision(self.records.revision());
-        [write(mark_key(id), now), remove(first_revision_key(id))]
+        [
+            write(mark_key(id), now),
+            remove(first_revision_key(id)),
+            remove(nonce_key(id)),
+        ]
+    }
+
+    /// Returns the edit that tells a tenant from any other with its id. Add it to the change that creates the tenant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn mark_birth(&self, id: &TenantId, random: u64) -> Edit {
+        write(nonce_key(id), stored::encode_nonce(random))
     }
 
     /// Returns the edit that lets the past of a tenant begin now, if its id was used before. Add it to the change that
@@ -108,7 +127,12 @@ impl<R: Records> Policy<R> {
             }
             for tenant in page {
                 let born = self.stored_role(tenant.id.role())?.map_or(0, |role| role.born);
-                births.insert(tenant.id, (born, tenant.created_at));
+                let birth = Birth {
+                    policy_revision: born,
+                    created_at: tenant.created_at,
+                    nonce: self.records.get(&nonce_key(&tenant.id)),
+                };
+                births.insert(tenant.id, birth);
             }
         }
     }
@@ -135,7 +159,7 @@ impl<R: Records> Policy<R> {
         let (mut first_revisions, after) = (BTreeMap::new(), restored.births()?);
         for (id, birth) in self.births()? {
             if after.get(&id) == Some(&birth) {
-                let first = self.first_revision(&id, birth.0)?;
+                let first = self.first_revision(&id, birth.policy_revision)?;
                 first_revisions.insert(id, first);
             }
         }
@@ -188,6 +212,10 @@ fn first_revision_key(id: &TenantId) -> Bytes {
     [FIRST_REVISIONS, id.namespace()].concat().into()
 }
 
+fn nonce_key(id: &TenantId) -> Bytes {
+    [NONCES, id.namespace()].concat().into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -197,6 +225,8 @@ mod tests {
         let id = TenantId::new("abc").unwrap();
         assert_eq!(mark_key(&id), &b"d\xba\x78"[..]);
         assert_eq!(first_revision_key(&id), "habc");
+        assert_eq!(nonce_key(&id), "wabc");
+        assert_eq!(stored::encode_nonce(7), &b"\x92\x01\x07"[..]);
         assert_eq!(stored::encode_revision(Revision::new(7)), &b"\x92\x01\x07"[..]);
         assert_eq!(
             stored::decode_revision(b"h", b"\x92\x01\x07"),

@@ -87,7 +87,11 @@ impl DirectorySocket {
             leave,
         });
         let listener = Listener::start_in(directory, name, Connections(Arc::clone(&shared)), &limits)?;
-        Ok(Self { listener, shared, leaves: Mutex::new(leaves) })
+        Ok(Self {
+            listener,
+            shared,
+            leaves: Mutex::new(leaves),
+        })
     }
 
     /// Completes when a client has asked the server to end, and no other one is connected. Dropping the future loses nothing.
@@ -181,7 +185,9 @@ impl Shared {
 
     async fn leave(&self) -> StatusCode {
         let (leave, ends) = oneshot::channel();
-        if self.leave.try_send(leave).is_ok() && matches!(tokio::time::timeout(FINISH_WAIT, ends).await, Ok(Ok(true))) {
+        if self.leave.try_send(leave).is_ok()
+            && matches!(tokio::time::timeout(FINISH_WAIT, ends).await, Ok(Ok(true)))
+        {
             return StatusCode::NO_CONTENT;
         }
         StatusCode::CONFLICT

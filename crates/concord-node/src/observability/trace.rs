@@ -240,7 +240,9 @@ impl Active {
 
     /// Ends the span now.
     pub fn finish(mut self) {
-        self.shared.clock.stamp(&mut self.span, self.began..Instant::now());
+        self.shared
+            .clock
+            .stamp(&mut self.span, self.began..Instant::now());
         self.shared.send(self.span);
     }
 

@@ -256,9 +256,11 @@ impl Server<'_> {
     async fn look(&self, socket: &DirectorySocket, record: &mut Record) -> End {
         let mut used_at = Instant::now();
         loop {
-            // I37: that command has waited for the overdue work.
-            if timeout(LOOK_INTERVAL, socket.only_client_leaves()).await.is_ok() {
-                return End::StarterLeft;
+            tokio::select! {
+                biased;
+                // I37: that command has waited for the overdue work.
+                () = socket.only_client_leaves(), if self.args.detached => return End::StarterLeft,
+                () = sleep(LOOK_INTERVAL) => {}
             }
             self.directory.exit_if_deleted();
             record.refresh(self.concord, &self.settings.config);

@@ -4,6 +4,7 @@ mod balancer;
 mod format;
 mod gateway;
 mod input;
+mod renewal;
 
 use std::time::Duration;
 
@@ -312,4 +313,20 @@ fn a_handle_works_in_several_runtimes_also_if_one_rests_or_has_ended() {
     let _resting = count();
     assert_eq!(count().block_on(number(&db, "n")), 3);
     servers.block_on(cluster.stop());
+}
+
+#[tokio::test]
+async fn a_transaction_takes_a_table_of_any_handle_of_its_cluster_and_of_no_other() {
+    let (own, other) = (Cluster::start(1).await, Cluster::start(1).await);
+    for db in [own.node(0).clone(), connect([own.url(0)])] {
+        // These handles have had no answer yet.
+        for (cluster, refusal) in [(&other, Some(ErrorKind::InvalidRequest)), (&own, None)] {
+            let table = connect([cluster.url(0)]).table::<i64>("n:");
+            let done = db.transaction(async |tx| tx.add(&table, "x", 1)).await;
+            assert_eq!(done.err().map(|error| error.kind()), refusal);
+        }
+    }
+    assert_eq!(number(own.node(0), "n:x").await, 2);
+    own.stop().await;
+    other.stop().await;
 }

@@ -22,7 +22,9 @@ pub(super) fn visit<'de, V: Visitor<'de>, E: de::Error>(number: &Number, visitor
 /// Returns the fraction in a map for which [`FieldName`] has returned `None`.
 pub(super) fn fraction<'de, A: MapAccess<'de>>(mut fields: A) -> Result<f64, A::Error> {
     let number = fields.next_value::<String>()?.parse::<f64>().ok();
-    number.filter(|number| number.is_finite()).ok_or_else(out_of_range)
+    number
+        .filter(|number| number.is_finite())
+        .ok_or_else(out_of_range)
 }
 
 fn out_of_range<E: de::Error>() -> E {

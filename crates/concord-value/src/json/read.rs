@@ -38,7 +38,9 @@ pub(super) fn tree(value: &Json) -> Result<Document, InvalidJson> {
         Json::String(text) => Document::String(text.clone()),
         Json::Array(items) => Document::Array(items.iter().map(tree).collect::<Result<_, _>>()?),
         Json::Object(fields) => {
-            let fields = fields.iter().map(|(name, value)| Ok((name.clone(), tree(value)?)));
+            let fields = fields
+                .iter()
+                .map(|(name, value)| Ok((name.clone(), tree(value)?)));
             Document::Object(fields.collect::<Result<_, InvalidJson>>()?)
         }
     })

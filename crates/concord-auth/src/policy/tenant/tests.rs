@@ -303,3 +303,18 @@ fn a_tenants_role_changes_with_it_alone() {
     ));
     assert_eq!(policy.totals().unwrap().tenants, 3);
 }
+
+#[test]
+fn tenants_of_two_clusters_differ_although_they_have_the_same_revision_and_time() {
+    let acme = id("acme");
+    let [own, other] = [1, 2].map(|random| {
+        let mut log = Log::new();
+        log.create("acme", NamespaceQuota::default()).unwrap();
+        log.edit(|policy| Ok(vec![policy.mark_birth(&acme, random)]));
+        log.view()
+    });
+    let [own, other] = [&own, &other].map(Policy::of);
+    assert_eq!(own.tenant(&acme), other.tenant(&acme));
+    assert_eq!(own.other_tenants(&own), Ok(vec![]));
+    assert_eq!(own.other_tenants(&other), Ok(vec![acme]));
+}

@@ -110,7 +110,11 @@ async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), Cl
             encryption.unwrap_or_default()
         ))?;
         // Scripts take the name of the new backup from standard output.
-        let mut removed = made.get("removed").and_then(Value::as_array).into_iter().flatten();
+        let mut removed = made
+            .get("removed")
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten();
         return removed.try_for_each(|name| session.out.hint(&format!("{}  removed", plain(Some(name)))));
     };
     place::check_file(to)?;

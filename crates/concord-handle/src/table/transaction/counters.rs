@@ -42,7 +42,11 @@ impl Tx {
         self.count_in(self.check_store(table.handle()).map(|()| range), u64::MAX)
     }
 
-    pub(super) fn count_in(&self, range: Result<KeyRange, Error>, limit: u64) -> Operation<'_, Result<u64, Error>> {
+    pub(super) fn count_in(
+        &self,
+        range: Result<KeyRange, Error>,
+        limit: u64,
+    ) -> Operation<'_, Result<u64, Error>> {
         Operation::waiting(async move {
             let range = range?;
             if range.is_empty() {

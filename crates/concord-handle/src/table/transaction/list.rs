@@ -173,8 +173,10 @@ pub struct TxList<'a, K, T> {
 impl<'a, K: Id, T> TxList<'a, K, T> {
     /// Returns only the number of the rows: see [`Tx::count`]. The commit checks the whole range, also with a limit.
     pub fn count(self) -> Operation<'a, Result<u64, Error>> {
-        self.tx
-            .count_in(self.checked.map(|()| self.selection.range), self.selection.limit as u64)
+        self.tx.count_in(
+            self.checked.map(|()| self.selection.range),
+            self.selection.limit as u64,
+        )
     }
 }
 
@@ -231,9 +233,15 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxList<'a, K, T> {
 
     fn into_future(self) -> Self::IntoFuture {
         // This part is not generic, so that it is compiled once.
-        fn select(tx: &Tx, selection: Result<Selection, Error>) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
+        fn select(
+            tx: &Tx,
+            selection: Result<Selection, Error>,
+        ) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
             Operation::waiting(async move { tx.select(selection?).await })
         }
-        typed_rows(self.prefix, select(self.tx, self.checked.map(|()| self.selection)))
+        typed_rows(
+            self.prefix,
+            select(self.tx, self.checked.map(|()| self.selection)),
+        )
     }
 }

@@ -56,3 +56,55 @@ impl Tx {
         Ok(true)
     }
 }
+
+#[cfg(all(test, feature = "embedded"))]
+mod tests {
+    use std::time::Duration;
+
+    use crate::{Concord, Config, Error, ErrorKind};
+
+    #[tokio::test]
+    async fn a_transaction_refuses_the_tables_and_queues_of_another_store() {
+        let open = || Concord::open(Config::temporary().request_timeout(Duration::from_secs(60)));
+        let own = open().await.unwrap();
+        let other = open().await.unwrap();
+        let table = other.table::<i64>("n:");
+        let queue = other.queue::<u8>("q");
+        let guard = own.lock("l").acquire().await.unwrap();
+        let before = own.revision();
+        let refusals = own.transaction(async |tx| {
+            Ok::<_, Error>([
+                tx.get(&table, "x").await.err(),
+                tx.expiry(&table, "x").await.err(),
+                tx.put(&table, "x", &1).err(),
+                tx.insert(&table, "x", &1).err(),
+                tx.replace(&table, "x", &1).err(),
+                tx.delete(&table, "x").err(),
+                tx.add(&table, "x", 1).err(),
+                tx.persist(&table, "x").err(),
+                tx.count(&table).await.err(),
+                tx.list(&table).await.err(),
+                tx.list(&table).count().await.err(),
+                tx.lookup(&table, "index").await.err(),
+                tx.enqueue(&queue, &1).await.err(),
+                tx.cancel(&queue, "id").await.err(),
+                tx.cancel_if_exists(&queue, "id").await.err(),
+            ])
+        });
+        let under_lock = guard.transaction(async |tx| tx.put(&table, "x", &1)).await.err();
+        for (number, refusal) in refusals
+            .await
+            .unwrap()
+            .into_iter()
+            .chain([under_lock])
+            .enumerate()
+        {
+            let refusal = refusal.unwrap_or_else(|| panic!("call {number}"));
+            assert_eq!(refusal.kind(), ErrorKind::InvalidRequest);
+            assert!(refusal.message().contains("another store"), "{number}: {refusal}");
+        }
+        assert_eq!(own.revision(), before);
+        own.shutdown().await.unwrap();
+        other.shutdown().await.unwrap();
+    }
+}

@@ -21,11 +21,12 @@ pub(super) const CREDENTIALS: [&str; 6] = [
     AWS_REGIONS[1],
 ];
 
-/// Variables that the command line reads itself.
-const CLIENT: [&str; 13] = [
+/// Variables that clients read themselves.
+const CLIENT: [&str; 14] = [
     "CONFIG",
     "ENDPOINTS",
     "TOKEN",
+    "TOKEN_FILE",
     "USER",
     "PASSWORD",
     "CONTEXT",

@@ -5,11 +5,10 @@ use concord_net::tls::TlsRules;
 use crate::configuration::config::{
     AuditConfig, Config, EtcdConfig, HttpConfig, PeerConfig, Secret, TraceExporter, TracesConfig,
 };
+pub(super) use crate::observability::trace::config::OTLP_ENDPOINT;
 
 /// The default address of the HTTP listener.
 pub(super) const HTTP_LISTEN: &str = "127.0.0.1:4000";
-/// The default address of an OTLP collector.
-pub(super) use crate::observability::trace::config::OTLP_ENDPOINT;
 
 /// The format of the log of the `concord` binary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -75,14 +75,19 @@ impl Otlp {
             let resumes_at = *self.resumes_at.lock();
             tokio::time::sleep_until(resumes_at).await;
             let request = self.http.post(&self.url).headers(self.headers.clone());
-            let request = request.header(CONTENT_TYPE, "application/json").body(body.clone());
+            let request = request
+                .header(CONTENT_TYPE, "application/json")
+                .body(body.clone());
             let (error, pause) = match request.send().await {
                 Ok(answer) if answer.status().is_success() => return Ok(rejected(answer).await),
                 Ok(answer) => {
                     let error = ExportError(format!("the collector answered {}", answer.status()));
                     (error, pause(&answer, attempt))
                 }
-                Err(error) => (unanswered(&error), is_closed(&error).then(|| PAUSE_FIRST * attempt)),
+                Err(error) => (
+                    unanswered(&error),
+                    is_closed(&error).then(|| PAUSE_FIRST * attempt),
+                ),
             };
             let Some(pause) = pause else {
                 return Err(error);
@@ -157,7 +162,10 @@ mod tests {
             for _ in 0..ATTEMPTS {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
-                stream.write_all(b"220 this is a mail server\r\n\r\n").await.unwrap();
+                stream
+                    .write_all(b"220 this is a mail server\r\n\r\n")
+                    .await
+                    .unwrap();
                 streams.push(stream);
             }
             streams
@@ -179,7 +187,8 @@ mod tests {
                 assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
                 arrivals.push(Instant::now());
                 if let Some(status) = status {
-                    let answer = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+                    let answer =
+                        format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
                     stream.write_all(answer.as_bytes()).await.unwrap();
                 }
             }

@@ -43,7 +43,8 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
         let mut headers = HeaderMap::new();
         for variable in ["OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"] {
             for (name, value) in pairs(&self.get(variable).unwrap_or_default()) {
-                let (Ok(name), Ok(mut value)) = (name.parse::<HeaderName>(), HeaderValue::from_bytes(&value)) else {
+                let (Ok(name), Ok(mut value)) = (name.parse::<HeaderName>(), HeaderValue::from_bytes(&value))
+                else {
                     return Err(ExportError(format!("{variable} must be name=value,name=value")));
                 };
                 value.set_sensitive(true);
@@ -60,7 +61,8 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
             ("service.version".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
             ("service.instance.id".to_owned(), node_id.to_string()),
         ];
-        let mut set = |name: &str, value: String| match attributes.iter_mut().find(|(known, _)| known == name) {
+        let mut set = |name: &str, value: String| match attributes.iter_mut().find(|(known, _)| known == name)
+        {
             Some((_, known)) => *known = value,
             None => attributes.push((name.to_owned(), value)),
         };
@@ -103,7 +105,11 @@ mod tests {
         let exact = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://exact:1/spans");
         let grpc = (base.0, "http://base:4317");
         for (endpoint, variables, url) in [
-            ("http://own:1/v1/traces/", &[base, exact][..], "http://own:1/v1/traces"),
+            (
+                "http://own:1/v1/traces/",
+                &[base, exact][..],
+                "http://own:1/v1/traces",
+            ),
             (OTLP_ENDPOINT, &[base], "http://base:1/v1/traces"),
             (OTLP_ENDPOINT, &[base, exact], exact.1),
             (OTLP_ENDPOINT, &[grpc], "http://127.0.0.1:4318/v1/traces"),

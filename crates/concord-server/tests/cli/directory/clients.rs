@@ -7,8 +7,8 @@ use concord_core::version::MachineVersion;
 
 use super::rules::declare;
 use super::server::{Server, command, control, copy, files, health, pass};
-use super::{Running, fails, json, ok, run};
-use crate::process::eventually;
+use super::{Running, fails, json, ok, run, stderr};
+use crate::process::{concord, eventually};
 
 /// Returns the process that runs the node.
 fn owner(dir: &Path) -> Option<i64> {
@@ -36,8 +36,13 @@ fn a_command_that_writes_starts_the_server_and_one_that_reads_changes_no_file() 
     Server::start(dir);
     for line in ["put k v", "health", "backup create"] {
         control(dir, "--stop");
+        fs::remove_file(dir.join("concord.log")).unwrap();
         ok(dir, line);
-        assert!(is_served(dir), "{line}");
+        let log = fs::read_to_string(dir.join("concord.log")).unwrap();
+        assert!(
+            log.contains("the command that has started it ends"),
+            "{line}: {log}"
+        );
     }
     control(dir, "--stop");
     let before = files(dir);
@@ -108,12 +113,18 @@ async fn i35_only_a_restart_raises_the_machine_version_of_an_existing_store() {
     );
     let (code, found) = health(dir, "settings");
     assert!(
-        code == 0 && found.starts_with("warning") && found.contains("serve --restart"),
+        code == 0 && found.starts_with("warning") && found.contains("no way back"),
         "{found}"
     );
     assert_eq!(machine_version(dir), older);
 
-    control(dir, "--restart");
+    let restart = || concord().arg("serve").arg(dir).arg("--restart").output().unwrap();
+    let raised = restart();
+    assert!(
+        stderr(&raised).contains(&format!("from {older} to {newest}")),
+        "{raised:?}"
+    );
+    assert_eq!(stderr(&restart()), "");
     assert_eq!(machine_version(dir), newest);
     assert!(health(dir, "settings").1.starts_with("ok"));
 }

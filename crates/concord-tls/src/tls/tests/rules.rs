@@ -226,7 +226,11 @@ async fn a_revocation_concerns_only_the_certificates_of_its_issuer() {
         params.serial_number = Some(serial.as_bytes().to_vec().into());
         let file = path(&format!("client-{serial}"));
         let holder = TlsSettings::new(&file, file.with_extension("key")).ca(path("ca"));
-        fs::write(&file, params.signed_by(&key, &intermediate).unwrap().pem() + &chain).unwrap();
+        fs::write(
+            &file,
+            params.signed_by(&key, &intermediate).unwrap().pem() + &chain,
+        )
+        .unwrap();
         write_key(&holder.key, &key.serialize_pem(), 0o600);
         holder
     });
@@ -234,11 +238,18 @@ async fn a_revocation_concerns_only_the_certificates_of_its_issuer() {
         revocations: Some(path("crl.pem")),
         ..TlsRules::STANDARD
     };
-    for (issuer, accepted) in [(&intermediate, [false, true, true]), (&root, [false, false, false])] {
+    for (issuer, accepted) in [
+        (&intermediate, [false, true, true]),
+        (&root, [false, false, false]),
+    ] {
         write_revocations(directory.path(), issuer);
         let listener = Tls::open_with(CLIENTS, own.clone(), rules.clone()).unwrap();
         for (holder, is_accepted) in [&first, &second, &revoked].into_iter().zip(accepted) {
-            assert_eq!(accepts(&listener, client_of(holder)).await, is_accepted, "{holder:?}");
+            assert_eq!(
+                accepts(&listener, client_of(holder)).await,
+                is_accepted,
+                "{holder:?}"
+            );
         }
     }
 }

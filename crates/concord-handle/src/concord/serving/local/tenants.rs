@@ -57,6 +57,7 @@ impl Local {
         }
         wait_for_shared_quotas(self, shared).await?;
         wait_until_emptied(self, &id).await?;
+        let random = u64::from_le_bytes(*self.service().random());
         let made = self.change_once(|policy, now| {
             let new = NewTenant {
                 id: id.clone(),
@@ -66,6 +67,7 @@ impl Local {
             };
             let mut change = policy.create_tenant(&new)?;
             change.edits.extend(policy.begin_past(&id)?);
+            change.edits.push(policy.mark_birth(&id, random));
             change.edits.extend(policy.set_shared_quota(&id, shared));
             Ok((change, ()))
         });

@@ -69,7 +69,9 @@ impl Folder {
     /// Notes the newest backup. An emptied folder keeps the last name, so that it never counts as new again. Blocks.
     pub(in crate::lifecycle::directory) fn note_backups(&mut self) {
         let names = self.backup_names();
-        let newest = names.into_iter().max_by_key(|name| (is_backup(name), name.clone()));
+        let newest = names
+            .into_iter()
+            .max_by_key(|name| (is_backup(name), name.clone()));
         self.newest = newest.or(self.newest.take()).or(Some(String::new()));
     }
 
@@ -224,7 +226,11 @@ mod tests {
                 newest: recorded.map(str::to_owned),
                 ..found.clone()
             };
-            assert_eq!(known.is_continued_by(&found), is_continued, "{recorded:?} {content}");
+            assert_eq!(
+                known.is_continued_by(&found),
+                is_continued,
+                "{recorded:?} {content}"
+            );
             assert!(!known.is_unused_like(&found));
         }
     }
