@@ -32,6 +32,20 @@ impl Runtime {
     }
 }
 
+/// A debug build copies a future into each frame on its way to the heap. That of openraft's core would fill a small stack.
+const UNBOXED_BYTES_MAX: usize = 4 << 10;
+
+fn spawn<F: Future<Output: Send> + Send + 'static>(future: F) -> Task<F::Output> {
+    if let Some(group) = TaskGroup::current() {
+        return group.spawn(future);
+    }
+    let (future, task) = tasks::joinable(future);
+    drop(Seeded::spawn(futures::FutureExt::boxed(hide_library_events(
+        future,
+    ))));
+    task
+}
+
 impl AsyncRuntime for Runtime {
     type JoinError = TaskError;
     type JoinHandle<T: OptionalSend + 'static> = Task<T>;
@@ -50,14 +64,10 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        if let Some(group) = TaskGroup::current() {
-            return group.spawn(future);
+        match size_of::<T>() > UNBOXED_BYTES_MAX {
+            true => spawn(Box::pin(future)),
+            false => spawn(future),
         }
-        let (future, task) = tasks::joinable(future);
-        drop(Seeded::spawn(futures::FutureExt::boxed(hide_library_events(
-            future,
-        ))));
-        task
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

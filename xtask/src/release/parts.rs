@@ -107,10 +107,13 @@ pub(super) const PARTS: &[Part] = &[
     part("simulation", "xtask sim", ""),
     part("traces", "xtask sim --traces", ""),
     part("planted-bugs", "xtask sim --mutants", ""),
+    // The skipped test compares with `serde_json::to_value`, whose results these features change.
     part(
         "difficult-host",
-        "cargo test --quiet --locked --no-fail-fast --tests --package concord-value --package concord-handle \
-         --package concord-kv --features serde_json/arbitrary_precision,serde_json/preserve_order",
+        "cargo test --quiet --locked --no-fail-fast --tests --target-dir target/difficult-host \
+         --package concord-value --package concord-handle \
+         --package concord-kv --features serde_json/arbitrary_precision,serde_json/preserve_order \
+         -- --skip conversion_through_json",
         "",
     ),
     part("packages", "xtask packages", "git tar"),

@@ -270,15 +270,27 @@ fn a_check_of_the_configuration_warns_of_certificates_that_end() {
     let dir = authority();
     let node = ["node", "--node-id", "1", "--host", "localhost", "--days", "20"];
     made(dir.path(), &node);
-    let output = concord()
-        .args(["config", "check"])
-        .env("CONCORD_HTTP_TLS_CERTIFICATE", "certs/node-1.pem")
-        .env("CONCORD_HTTP_TLS_KEY", "certs/node-1-key.pem")
-        .current_dir(dir.path())
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", stderr(&output));
-    let says = stdout(&output);
+    let check = || {
+        let output = concord()
+            .args(["config", "check"])
+            .env("CONCORD_HTTP_TLS_CERTIFICATE", "certs/node-1.pem")
+            .env("CONCORD_HTTP_TLS_KEY", "certs/node-1-key.pem")
+            .current_dir(dir.path())
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{}", stderr(&output));
+        stdout(&output).to_owned()
+    };
+    assert!(!check().contains("expires"), "a new certificate");
+
+    // The same days are left of a long life.
+    let key = std::fs::read_to_string(dir.path().join("certs/node-1-key.pem")).unwrap();
+    let mut old = rcgen::CertificateParams::default();
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap();
+    old.not_after = rcgen::date_time_ymd(1970, 1, 21) + now;
+    let old = old.self_signed(&rcgen::KeyPair::from_pem(&key).unwrap()).unwrap();
+    std::fs::write(dir.path().join("certs/node-1.pem"), old.pem()).unwrap();
+    let says = check();
     assert!(says.contains("http: the certificate expires in "), "{says}");
 }
 

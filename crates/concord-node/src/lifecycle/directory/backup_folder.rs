@@ -196,7 +196,8 @@ impl CheckedDisk {
     /// Makes a change of the name `path`. The files of an archive change each second, and do not identify the folder.
     fn change(&self, path: &Path, change: impl FnOnce(&dyn Disk) -> io::Result<()>) -> io::Result<()> {
         change(self.checked()?)?;
-        if path.parent() == Some(Path::new(&self.folder.known().path)) {
+        let known = self.folder.known();
+        if known.is_unused() || path.parent() == Some(Path::new(&known.path)) {
             self.folder.note_backups();
         }
         Ok(())

@@ -151,6 +151,7 @@ fn i34_a_server_never_creates_the_folder_of_its_backups_again() {
         );
         fails(dir, "backup create", "backup.dir");
     };
+    ok(dir, "backup create");
     fs::rename(backups, &away).unwrap();
     assert_lost("under a running server");
     succeeded(machine.restart()).unwrap();

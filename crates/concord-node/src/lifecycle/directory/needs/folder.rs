@@ -24,6 +24,9 @@ pub(in crate::lifecycle::directory) struct Folder {
     /// nobody has looked, as in a record of release 0.9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     newest: Option<String>,
+    /// Where its file system is mounted. Only while it has no backup to be recognized by.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mount_point: Option<String>,
 }
 
 impl Folder {
@@ -35,6 +38,7 @@ impl Folder {
             created_ns: os::created_ns(path),
             volume: os::volume_id(path),
             newest: None,
+            mount_point: None,
         }
     }
 
@@ -53,6 +57,7 @@ impl Folder {
             created_ns: None,
             volume: None,
             newest: None,
+            mount_point: None,
         }
     }
 
@@ -73,6 +78,7 @@ impl Folder {
             .into_iter()
             .max_by_key(|name| (is_backup(name), name.clone()));
         self.newest = newest.or(self.newest.take()).or(Some(String::new()));
+        self.mount_point = self.is_unused().then(|| self.find_mount_point()).flatten();
     }
 
     /// Takes the place of `earlier` as the folder of the backups. Blocks.
@@ -100,9 +106,26 @@ impl Folder {
         }
     }
 
-    /// Returns whether this folder has never had a backup to recognize it by, and `found` may be on its volume.
+    /// Returns whether this folder has never had a backup or an archive.
+    pub(in crate::lifecycle::directory) fn is_unused(&self) -> bool {
+        self.newest.as_deref() == Some("")
+    }
+
+    /// Returns whether this folder has no backup to be recognized by, and `found` is on the same mount. Blocks.
     pub(in crate::lifecycle::directory) fn is_unused_like(&self, found: &Self) -> bool {
-        self.newest.as_deref() == Some("") && found.exists() && self.volume == found.volume
+        self.is_unused()
+            && found.exists()
+            && self.volume == found.volume
+            && self.mount_point == found.find_mount_point()
+    }
+
+    fn find_mount_point(&self) -> Option<String> {
+        let path = Path::new(&self.path).canonicalize().ok()?;
+        let device = os::device_number(&path)?;
+        let mounted = path
+            .ancestors()
+            .take_while(|parent| os::device_number(parent) == Some(device));
+        mounted.last().map(text_of)
     }
 
     /// Returns the backups and archives that a node has written. A file from `backup create --to` does not count.
@@ -187,6 +210,7 @@ mod tests {
             created_ns,
             volume,
             newest: None,
+            mount_point: None,
         };
         let recorded = folder(12, Some(5), Some(1));
         for (found, is_identical) in [
@@ -233,5 +257,16 @@ mod tests {
             );
             assert!(!known.is_unused_like(&found));
         }
+    }
+
+    #[test]
+    fn a_folder_without_a_backup_is_recognized_by_its_mount() {
+        let root = tempfile::tempdir().unwrap();
+        let found = Folder::at(root.path());
+        let mut known = found.clone().continuing(&found);
+        known.inode = Some(0);
+        assert!(known.is_unused_like(&found));
+        known.mount_point = Some(found.path.clone());
+        assert!(!known.is_unused_like(&found));
     }
 }
