@@ -56,6 +56,11 @@ pub(super) const PARTS: &[Part] = &[
         "python3 unshare ip",
     ),
     part(
+        "discovery",
+        "system-tests/discovery_test.py NEW",
+        "python3 prometheus nginx curl jq",
+    ),
+    part(
         "generated-python",
         "system-tests/clients/generated/run NEW python",
         "python3",
