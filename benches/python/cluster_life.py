@@ -6,6 +6,7 @@ All nodes have the default timing. The parts `slow-syncs` and `writers` need Lin
 import argparse
 import contextlib
 import http.client
+import itertools
 import json
 import os
 import secrets
@@ -43,16 +44,25 @@ class Node:
         self.process.kill()
         self.process.wait()
 
-    def fetch(self, method: str, path: str, body: object = None, timeout: float = LIMIT_S) -> bytes | None:
+    def fetch(self, method: str, path: str, body: object = None, headers: dict[str, str] | None = None) -> bytes | None:
         """Returns the body of a successful answer."""
         text = None if body is None else json.dumps(body)
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=timeout)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=LIMIT_S)
         with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
-            connection.request(method, path, text, {"content-type": "application/json"})
+            connection.request(method, path, text, {"content-type": "application/json"} | (headers or {}))
             answer = connection.getresponse()
             if answer.status < 300:
                 return answer.read()
         return None
+
+    def data(
+        self, method: str, path: str, body: object = None, headers: dict[str, str] | None = None
+    ) -> dict[str, Any]:
+        """Returns the data of an answer of the API, which must be successful."""
+        answer = self.fetch(method, f"/api/v1{path}", body, headers)
+        if answer is None:
+            raise RuntimeError(f"{method} {path} has failed")
+        return dict(json.loads(answer)["data"])
 
     def status(self) -> dict[str, Any]:
         answer = self.fetch("GET", "/api/v1/status")
@@ -224,6 +234,29 @@ def held_lock(program: str) -> None:
     print("syncs a second with one lock of 10 s:", ", ".join(f"{rate:.2f}" for rate in rates))
 
 
+def syncs_of_free_lock(node: Node, has_lease: bool, has_key: bool) -> int:
+    """Counts the syncs of an acquire and a release. A lone caller shares none, and so waits for them in a row."""
+
+    def headers() -> dict[str, str]:
+        return {"idempotency-key": secrets.token_hex(8)} if has_key else {}
+
+    holder = {"lease": node.data("POST", "/leases", {"ttl": "10m"})["id"]} if has_lease else {"ttl": "1m"}
+    before = node.syncs()
+    held = node.data("POST", "/locks/free", holder | {"wait": "5s"}, headers())
+    released = node.data("DELETE", f"/locks/free?lease={held['lease']}", None, headers())
+    if released["revision"] <= held["token"]:
+        raise RuntimeError(f"the release has written nothing: {held}, {released}")
+    return node.syncs() - before
+
+
+def free_lock(program: str) -> None:
+    with cluster(program, 1, {}) as [node]:
+        for has_lease, has_key in itertools.product((False, True), repeat=2):
+            syncs = statistics.mean(syncs_of_free_lock(node, has_lease, has_key) for _ in range(100))
+            case = ("the client's lease" if has_lease else "ttl") + (" and idempotency keys" if has_key else "")
+            print(f"an acquire and a release with {case}: {syncs:.2f} syncs")
+
+
 def failover(program: str) -> None:
     with cluster(program, 3, {}) as nodes:
         for how in (signal.SIGKILL, signal.SIGSTOP):
@@ -235,7 +268,14 @@ def failover(program: str) -> None:
             print(f"without writes after {how.name}: {statistics.median(pauses):.2f} s, at most {max(pauses):.2f} s")
 
 
-PARTS = {"memory": memory, "slow-syncs": slow_syncs, "writers": writers, "held-lock": held_lock, "failover": failover}
+PARTS = {
+    "memory": memory,
+    "slow-syncs": slow_syncs,
+    "writers": writers,
+    "held-lock": held_lock,
+    "free-lock": free_lock,
+    "failover": failover,
+}
 
 
 def main() -> None:
