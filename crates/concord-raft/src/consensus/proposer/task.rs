@@ -475,6 +475,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 .entries
                 .build(&mut self.session, stamp, now, || fresh_session(entropy));
             if built.groups.is_empty() {
+                self.time.not_written();
                 break;
             }
             if !self.append(built.batch, built.groups).await? {
@@ -549,6 +550,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     fn entry_failed(&mut self, error: AppendError) -> Result<(), Stopped> {
         match error {
             AppendError::NotLeader | AppendError::Unknown => {
+                self.time.not_written();
                 self.route_failed();
                 Ok(())
             }

@@ -101,6 +101,10 @@ pub(super) struct LeaderTime {
     /// The point from which this leader advances the clock, with all corrections since.
     from: Mark,
     latest: Timestamp,
+    /// The last timestamp whose entry may be in the log.
+    written: Timestamp,
+    /// The value of `written` when an entry was last applied.
+    confirmed: Timestamp,
     /// The uptime at the last timestamp.
     stamped: Duration,
     /// The corrections so far have used up the time until this uptime.
@@ -142,9 +146,14 @@ impl LeaderTime {
         // I25: an inherited entry can be applied long after it was stamped, but not be stamped after it was received.
         // To count from an earlier entry instead would add the difference between the leaders' clocks in one step.
         let uptime = self.seen.uptime.min(heard.max(self.stamped));
-        self.latest = self.seen.at;
+        self.continue_at(self.seen.at);
         self.count_from(Mark { uptime, ..self.seen });
         (self.may_have_stood, self.resumes) = (!self.is_live, false);
+    }
+
+    /// Sets the timestamp from which the delay of the next entry counts.
+    fn continue_at(&mut self, at: Timestamp) {
+        (self.latest, self.written, self.confirmed) = (at, at, at);
     }
 
     fn count_from(&mut self, from: Mark) {
@@ -155,6 +164,13 @@ impl LeaderTime {
     /// Records that an entry of this leader was applied.
     pub(super) fn applied(&mut self) {
         self.resumes = false;
+        self.confirmed = self.written;
+    }
+
+    /// Records that a timestamp has not reached the log. A leader without a majority refuses entries, and its attempts must
+    /// not hide that outage (I25).
+    pub(super) fn not_written(&mut self) {
+        self.written = self.confirmed;
     }
 
     /// Ends the leadership of this node.
@@ -167,16 +183,16 @@ impl LeaderTime {
         self.from.carried(uptime)
     }
 
-    /// Returns how long the log may go without an entry after the last one.
-    fn rest(&self, deadline: Timestamp) -> Millis {
-        let left = deadline.since(self.latest).get();
+    /// Returns how long the log may go without an entry after one with this timestamp.
+    fn rest(last: Timestamp, deadline: Timestamp) -> Millis {
+        let left = deadline.since(last).get();
         // A new leader can be late by one rest, which prolongs leases and never shortens them (ADR 24).
         Millis::new(sole_voter_rest_ms(left).max(left / REST_PART)).clamp(TICK, REST_MAX)
     }
 
     /// Returns whether the first deadline is so distant that no entry is due yet.
     pub(super) fn may_rest(&self, uptime: Duration, deadline: Timestamp) -> bool {
-        let rest = self.rest(deadline);
+        let rest = Self::rest(self.latest, deadline);
         rest > TICK && self.present(uptime).since(self.latest) < rest
     }
 
@@ -231,13 +247,14 @@ impl LeaderTime {
             self.count_from(Mark { at: resumed, uptime });
             self.resumes = keeps_leases && !self.counts_downtime;
             // The jump itself is no overdue entry.
-            self.latest = resumed;
+            self.continue_at(resumed);
         }
         self.correct(uptime, wall);
         let at = self.latest.max(self.from.carried(uptime));
-        let is_overdue = |deadline| at.plus(TICK).since(self.latest.plus(self.rest(deadline))) > OUTAGE;
+        let due = |deadline| self.written.plus(Self::rest(self.written, deadline));
+        let is_overdue = |deadline| at.plus(TICK).since(due(deadline)) > OUTAGE;
         self.resumes |= keeps_leases && deadline.is_some_and(is_overdue);
-        self.latest = at;
+        (self.latest, self.written) = (at, at);
         self.report(wall);
         Stamp {
             at: self.latest,

@@ -164,6 +164,26 @@ fn no_span_of_time_is_shorter_by_more_than_one_percent() {
 }
 
 #[test]
+fn i25_refused_entries_do_not_hide_an_outage() {
+    let mut node = successor(NOON);
+    node.deadline = Some(Timestamp::new(NOON + 10 * SECOND));
+    node.stamp();
+    node.time.applied();
+    for second in 1..=20 {
+        node.pass(SECOND);
+        node.stamp();
+        // Two seconds are a rest, and three more an ordinary delay.
+        assert_eq!(node.resumes, second >= 5, "after {second} s");
+        node.time.not_written();
+    }
+    node.stamp();
+    node.time.applied();
+    node.pass(SECOND);
+    node.stamp();
+    assert!(!node.resumes);
+}
+
+#[test]
 fn timestamps_do_not_decrease() {
     let mut node = successor(NOON);
     node.pass(100);
