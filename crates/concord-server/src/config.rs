@@ -201,6 +201,11 @@ impl Config {
     pub(crate) fn set_settings_file(&mut self, file: concord_kv::interface::directory::SettingsFile) {
         self.node.settings_file = Some(std::sync::Arc::new(file));
     }
+
+    /// Tells the node that this process stays in its working directory.
+    pub(crate) const fn keep_relative_paths(&mut self) {
+        self.node.keeps_relative_paths = true;
+    }
 }
 
 impl From<concord_kv::Config> for Config {

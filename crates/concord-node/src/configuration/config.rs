@@ -160,6 +160,9 @@ pub struct Config {
     /// Whether the node leaves the machine version as it is: for commands, whose release may be newer than the program's.
     #[doc(hidden)]
     pub keeps_machine_version: bool,
+    /// Whether the process never changes its working directory. Its relative paths then outlast a new name of that directory.
+    #[doc(hidden)]
+    pub keeps_relative_paths: bool,
     /// Compression of the values that this node receives from clients.
     pub compression: CompressionConfig,
     /// Election and heartbeat times.
@@ -346,6 +349,7 @@ impl Config {
             is_declared: false,
             settings_file: None,
             keeps_machine_version: false,
+            keeps_relative_paths: false,
             watches_max: limits::WATCHES_MAX,
             memory_bytes: None,
             files_in_memory: None,

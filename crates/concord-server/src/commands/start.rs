@@ -169,7 +169,8 @@ async fn serve(settings: &Arc<Settings>, config: Config, again: &mut again::Agai
 }
 
 /// Opens the node. If another process owns a shared directory, waits until this one has taken it over.
-async fn open(config: Config) -> Result<Concord, CliError> {
+async fn open(mut config: Config) -> Result<Concord, CliError> {
+    config.keep_relative_paths();
     let concord = Concord::open(config).await?;
     if concord.is_guest() {
         tracing::info!("another process owns the data directory: this one serves when that one has ended");

@@ -9,6 +9,9 @@ impl Config {
     /// Resolves each relative path against the present working directory. Blocks.
     #[doc(hidden)]
     pub fn resolve_paths(&mut self) {
+        if self.keeps_relative_paths {
+            return;
+        }
         make_absolute(&mut self.data_dir);
         if let Some(RootToken::File(path)) = &mut self.root_token {
             make_absolute(path);

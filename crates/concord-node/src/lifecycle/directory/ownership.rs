@@ -104,11 +104,14 @@ fn with_declarations(config: Config) -> Result<Config, OpenError> {
         return Ok(config);
     }
     let surveyed = Survey::of(&config, Opener::Program, LastOwner::default()).into_unshared();
-    surveyed.map_err(|reason| OpenError::Shared {
+    let mut declared = surveyed.map_err(|reason| OpenError::Shared {
         directory: config.data_dir.clone(),
         kind: OpenErrorKind::Refused,
         reason,
-    })
+    })?;
+    // `concord start` keeps a relative path.
+    declared.data_dir = config.data_dir;
+    Ok(declared)
 }
 
 /// Makes the state show the time since the last stop, before the record is written and a client gets a lease.
@@ -160,7 +163,7 @@ fn listens(config: &Config) -> bool {
 
 fn has_backups_inside(config: &Config) -> bool {
     let dir = config.backup.dir.as_deref();
-    dir.is_none_or(|dir| !Folder::of(dir, &config.data_dir).is_outside())
+    dir.is_none_or(|dir| !Folder::of(dir, &manifest::absolute(&config.data_dir)).is_outside())
 }
 
 /// Appends an entry without an effect of its own. What is due by its time expires.

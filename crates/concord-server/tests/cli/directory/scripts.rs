@@ -163,7 +163,7 @@ fn renumber(folder: &Path) {
 #[test]
 fn i34_backups_continue_in_a_folder_with_the_same_content() {
     let root = tempfile::tempdir().unwrap();
-    let [dir, backups, away] = ["data", "backups", "away"].map(|name| root.path().join(name));
+    let [dir, backups] = ["data", "backups"].map(|name| root.path().join(name));
     fs::create_dir(&backups).unwrap();
     create(&dir, "[backup]\ndir = '../backups'\nkeep_count = 1");
     for _ in 0..2 {
@@ -180,8 +180,14 @@ fn i34_backups_continue_in_a_folder_with_the_same_content() {
         fs::remove_file(path).unwrap();
     }
     ok(&dir, "backup create");
+}
 
-    // An old backup lies under the mount point.
+#[test]
+fn i34_an_old_backup_under_a_mount_point_does_not_make_it_the_folder_of_the_backups() {
+    let root = tempfile::tempdir().unwrap();
+    let [dir, backups, away] = ["data", "backups", "away"].map(|name| root.path().join(name));
+    create(&dir, "[backup]\ndir = '../backups'");
+    ok(&dir, "backup create");
     copy(&backups, &away);
     ok(&dir, "backup create");
     control(&dir, "--stop");
