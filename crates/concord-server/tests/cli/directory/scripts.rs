@@ -168,7 +168,9 @@ fn i34_backups_continue_in_a_folder_with_the_same_content() {
     create(&dir, "[backup]\ndir = '../backups'\nkeep_count = 1");
     for _ in 0..2 {
         renumber(&backups);
+        let _server = Server::start(&dir);
         ok(&dir, "backup create");
+        control(&dir, "--stop");
     }
     let _server = Server::start(&dir);
     renumber(&backups);
