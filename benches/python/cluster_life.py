@@ -141,9 +141,16 @@ def memory(program: str) -> None:
         node.start()
         wait_until_ready([node])
         before = node.memory_mib()
-        write_all(node, order.sample(keys, len(keys)), 400)
+        shuffled = order.sample(keys, len(keys))
+        # Half of the keys is too little to make a snapshot due.
+        write_all(node, shuffled[::2], 400)
+        send(node, "POST", "/api/v1/cluster/snapshot")
+        write_all(node, shuffled[1::2], 400)
         after = memory_without_history(node)
-    print(f"before a random overwrite: {before:.0f} MiB; after it {after:.0f} MiB, {after / before:.2f} times")
+        print(f"before a random overwrite: {before:.0f} MiB; after it {after:.0f} MiB, {after / before:.2f} times")
+        write_all(node, shuffled, 400)
+        after = memory_without_history(node)
+        print(f"after another one, with a snapshot under load: {after:.0f} MiB, {after / before:.2f} times")
 
 
 def drift(program: str) -> None:

@@ -52,7 +52,7 @@ const REPORT_AGAIN: Duration = Duration::from_secs(60);
 const COMPACTION_SHOWN_MS: u64 = 24 * 60 * 60 * 1_000;
 /// What an operator can do about full disks.
 pub(crate) const REMEDY: &str =
-    "free space there or enlarge the disk, or delete data and run `concord cluster compact`";
+    "free space there or enlarge the disk, or delete data and run `concord cluster compact REVISION`";
 
 /// Returns the space that the log and the snapshots of a store of this size need.
 pub(crate) const fn needed_bytes(size: &StoreSize) -> u64 {

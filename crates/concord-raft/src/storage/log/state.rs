@@ -87,7 +87,10 @@ impl Shared {
 
     pub(super) fn fail(&self, error: StorageError) {
         if self.failure.set(error.clone()).is_ok() {
-            tracing::error!(%error, "the log failed: it acknowledges no more writes");
+            // A node that stops has ended a wait for space.
+            if !matches!(error, StorageError::Closed) {
+                tracing::error!(%error, "the log failed: it acknowledges no more writes");
+            }
             self.health.send_replace(LogHealth::Failed(error));
         }
     }

@@ -88,7 +88,7 @@ impl Cluster {
             );
         }
         let advice = "free space on the disk of its data directory, or enlarge it, or delete data and run `concord cluster \
-                      compact`; never delete files of the node";
+                      compact REVISION`; never delete files of the node";
         for (member, vitals) in self.answered() {
             let used = vitals.snapshot_bytes.saturating_add(self.log_bytes);
             let needed = self.disk_needed_bytes.saturating_sub(used);
