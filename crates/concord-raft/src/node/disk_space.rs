@@ -9,6 +9,7 @@ use concord_core::machine::Machine;
 
 use super::{Inner, Node};
 use crate::blocking::Blocking;
+use crate::host::Host;
 use crate::ports::{Disk, OpenMode};
 
 /// What a snapshot has beside the counted state, at least.
@@ -41,6 +42,19 @@ impl<M: Machine> Inner<M> {
                 .next_snapshot_bytes()
                 .saturating_add(sizes.reserve_bytes()),
         );
+    }
+
+    /// Retries what a full disk has prevented. `last_bytes` is the size of the state at the previous call.
+    pub(super) fn retry_on_full_disk(&self, last_bytes: &mut u64) {
+        let backlog = &self.engine.backlog;
+        let bytes_before = std::mem::replace(last_bytes, backlog.state_bytes());
+        if self.engine.is_disk_full() && *last_bytes < bytes_before {
+            // The snapshot may fit now, and a write may wait for it.
+            backlog.hurry();
+        }
+        if self.config.host == Host::Task && self.log.is_full() && !self.log.is_blocked() {
+            self.log.retry_segment();
+        }
     }
 
     /// Takes the next step to shrink files that are too large for the state: first smaller segments, then a snapshot that

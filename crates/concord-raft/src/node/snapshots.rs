@@ -84,11 +84,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         inner.follow_state();
         let is_shrinking = inner.shrink_files();
         let is_full = engine.is_disk_full();
-        let bytes_before = std::mem::replace(&mut state_bytes, engine.backlog.state_bytes());
-        if is_full && state_bytes < bytes_before {
-            // The snapshot may fit now, and a write may wait for it.
-            engine.backlog.hurry();
-        }
+        inner.retry_on_full_disk(&mut state_bytes);
         let is_due = engine.backlog.is_due() || is_full && engine.backlog.bytes() > 0;
         let needs = inner.needs();
         review = began

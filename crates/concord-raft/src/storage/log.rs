@@ -253,6 +253,13 @@ impl LogHandle {
         is_large
     }
 
+    /// Makes a writer in a task try again to create the next segment. It has no thread that would do so.
+    pub(crate) fn retry_segment(&self) {
+        if let Some(queue) = self.queue.upgrade() {
+            drop(self.router.send(&queue, Request::Committed).now_or_never());
+        }
+    }
+
     /// Returns the size of all segment files.
     pub(crate) fn files_bytes(&self) -> u64 {
         let state = self.shared.state.lock();
@@ -446,17 +453,8 @@ async fn write_requests(
         };
         let received = match soon {
             Some(received) => received,
-            None if !writer.rest() => continue,
-            // No thread retries the next segment of this writer.
-            None if host == Host::Task && shared.is_full() => {
-                let next = queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS);
-                let Ok(received) = tokio::time::timeout(SPACE_PAUSE, next).await else {
-                    writer.retry_segment();
-                    continue;
-                };
-                received
-            }
-            None => queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS).await,
+            None if writer.rest() => queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS).await,
+            None => continue,
         };
         if received == 0 {
             return writer.finish();
