@@ -356,7 +356,7 @@ const NEVER: [&str; 3] = ["aws-lc-rs", "aws-lc-sys", "openssl-sys"];
 const PINNED: [&str; 4] = ["openraft", "openraft-macros", "openraft-rt", "openraft-rt-tokio"];
 
 /// Crates with two versions in the lock file, and the crates that cause this.
-const TWICE: [(&str, &str); 19] = [
+const TWICE: [(&str, &str); 24] = [
     ("base64", "reqwest and hyper-util, object_store"),
     ("bit-vec", "proptest and rcgen"),
     ("block-buffer", "openraft's sha2"),
@@ -364,6 +364,11 @@ const TWICE: [(&str, &str); 19] = [
     ("crypto-common", "openraft's sha2"),
     ("digest", "openraft's sha2, object_store's crc-fast"),
     ("itertools", "criterion and object_store"),
+    ("lock_api", "object_store"),
+    ("nix", "zip, only at build time"),
+    ("parking_lot", "object_store"),
+    ("parking_lot_core", "object_store"),
+    ("redox_syscall", "object_store, only on Redox"),
     ("sha2", "openraft's quorum-set"),
     ("synstructure", "a part of rcgen that is not built"),
     ("thiserror", "win32job, only on Windows"),

@@ -396,6 +396,7 @@ async fn by_hand_in(
 ) -> std::io::Result<Stream> {
     use rustls::pki_types::pem::PemObject as _;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+    #[expect(deprecated, reason = "Concord uses this provider")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)
