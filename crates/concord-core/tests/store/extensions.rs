@@ -148,7 +148,7 @@ fn granting(keys: &[&str]) -> Bytes {
 #[test]
 fn a_grant_in_a_transaction_keeps_its_bytes_and_needs_the_tenth_version() {
     let bytes = granting(&["a"]);
-    assert_eq!(format!("{bytes:x}"), "BYTES");
+    assert_eq!(format!("{bytes:x}"), "0a5101000000078827010a00010221016107017600");
     assert_eq!(Request::decode(&bytes).unwrap().to_bytes(), bytes);
     assert_eq!(Store::needs(&bytes), MachineVersion::TENTH);
     assert!((0..bytes.len()).all(|cut| Request::decode(&bytes.slice(..cut)).is_err()));
