@@ -212,7 +212,10 @@ mod tests {
         let page = include_str!("../../docs/internals/releasing.md");
         for Part { name, line, .. } in PARTS {
             assert!(page.contains(&format!("`{name}`")), "{name}");
-            for path in line.split(' ').filter(|word| word.contains('/')) {
+            for path in line
+                .split(' ')
+                .filter(|word| word.contains('/') && !word.contains('='))
+            {
                 assert!(shell::root().join(path).is_file(), "{path}");
             }
             if let Some(rest) = line.strip_prefix("xtask ") {

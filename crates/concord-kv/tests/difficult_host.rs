@@ -3,6 +3,8 @@
 //! It has a process of its own for that. The part `difficult-host` of a release also runs it with the features of `serde_json`
 //! that change behaviour.
 
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -115,9 +115,9 @@ pub(super) const PARTS: &[Part] = &[
     // The skipped test compares with `serde_json::to_value`, whose results these features change.
     part(
         "difficult-host",
-        "cargo test --quiet --locked --no-fail-fast --tests --target-dir target/difficult-host \
+        "cargo test --quiet --locked --no-fail-fast --tests --target-dir=target/difficult-host \
          --package concord-value --package concord-handle \
-         --package concord-kv --features serde_json/arbitrary_precision,serde_json/preserve_order \
+         --package concord-kv --features=serde_json/arbitrary_precision,serde_json/preserve_order \
          -- --skip conversion_through_json",
         "",
     ),

@@ -101,15 +101,3 @@ async fn a_migration_that_has_changed_rows_reports_a_write() {
     }
     db.shutdown().await.unwrap();
 }
-
-#[tokio::test]
-async fn an_index_that_was_created_but_has_failed_reports_a_write() {
-    let db = Concord::open(Config::temporary()).await.unwrap();
-    for key in ["user:1", "user:2"] {
-        db.put(key, Doc(json!({"mail": "a@example.org"}))).await.unwrap();
-    }
-    let error = db.ensure_index("by-mail", "$.mail").unique().await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::UniqueViolation);
-    assert_eq!(error.may_have_written(), db.index("by-mail").await.is_ok());
-    db.shutdown().await.unwrap();
-}

@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::prometheus::{Connected, HttpStats};
 use crate::respond::answer::REVISION;
 use crate::respond::error::{ApiError, body_of};
+use concord_kv::limits::HTTP_HEAD_BYTES_MAX;
 use concord_kv::{Concord, ErrorKind};
 
 /// The stream below the HTTP library. It adds bodies to the rejections of the library.
@@ -32,6 +33,8 @@ pub(crate) struct ErrorBodies<S> {
     _connected: Option<Connected>,
     /// The response that replaces a rejection, and the number of its bytes that are written.
     instead: Option<(Vec<u8>, usize)>,
+    /// The bytes that the first request head may still have.
+    head_room: usize,
 }
 
 impl<S> ErrorBodies<S> {
@@ -48,6 +51,7 @@ impl<S> ErrorBodies<S> {
             _connected: stats.as_ref().map(HttpStats::connected),
             stats,
             instead: None,
+            head_room: HTTP_HEAD_BYTES_MAX,
         }
     }
 
@@ -112,9 +116,19 @@ impl<S: AsyncRead + Unpin> AsyncRead for ErrorBodies<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        // The library checks its limit only between reads, so a read must end there.
+        if (1..buffer.remaining()).contains(&self.head_room) && !self.progress.is_set() {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(self.head_room));
+            ready!(Pin::new(&mut self.stream).poll_read(context, &mut part))?;
+            let count = part.filled().len();
+            buffer.advance(count);
+        } else {
+            ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        }
+        let count = buffer.filled().len().saturating_sub(before);
+        self.head_room = self.head_room.saturating_sub(count);
         if let Some(stats) = &self.stats {
-            stats.received(buffer.filled().len().saturating_sub(before));
+            stats.received(count);
         }
         Poll::Ready(Ok(()))
     }

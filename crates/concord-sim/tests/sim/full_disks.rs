@@ -5,6 +5,8 @@
 //!
 //! `CONCORD_SIM_DISK_SEEDS=n` runs `n` random histories.
 
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
+
 mod cluster;
 
 use std::time::Duration;

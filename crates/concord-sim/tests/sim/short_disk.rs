@@ -83,7 +83,7 @@ impl Machine {
 
 fn is_warned(db: &Concord) -> bool {
     db.status()
-        .unwrap()
+        .expect("an embedded node")
         .warnings
         .concat()
         .contains("the disk is short")

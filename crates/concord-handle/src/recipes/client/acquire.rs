@@ -170,7 +170,7 @@ impl Queued<'_> {
             concord_node::rates::counted_once(async { self.concord().lease_info(self.lease.id).await })
                 .await?;
         }
-        // The reply to a copy may be old, and its key may have ended since.
+        // I38: the answer comes from the write. But the reply to a copy may be old, and its key may have ended since.
         if self.entered.is_first && self.retry == Retry::None {
             return Ok(self.held(self.lease));
         }
