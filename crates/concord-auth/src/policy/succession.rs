@@ -45,13 +45,16 @@ impl Policy<&ReadView> {
     /// Returns the edits that end the past of a tenant. Add them to the change that deletes it.
     #[doc(hidden)]
     #[must_use]
-    pub fn end_past(&self, id: &TenantId) -> [Edit; 3] {
+    pub fn end_past(&self, id: &TenantId) -> [Edit; 2] {
         let now = stored::encode_revision(self.records.revision());
-        [
-            write(mark_key(id), now),
-            remove(first_revision_key(id)),
-            remove(nonce_key(id)),
-        ]
+        [write(mark_key(id), now), remove(first_revision_key(id))]
+    }
+
+    /// Returns the edit that undoes [`Policy::mark_birth`]. Add it to the change that deletes the tenant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn forget_birth(&self, id: &TenantId) -> Edit {
+        remove(nonce_key(id))
     }
 
     /// Returns the edit that tells a tenant from any other with its id. Add it to the change that creates the tenant.

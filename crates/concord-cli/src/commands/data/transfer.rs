@@ -27,6 +27,7 @@ use crate::commands::data::bulk::BULK;
 use crate::commands::data::lines::{Lines, Records, Selection, operations};
 use crate::commands::options::{Given as _, once};
 use crate::error::CliError;
+use crate::output::note_on_terminal;
 use crate::output::progress::Progress;
 use crate::session::Session;
 use concord_remote::http::{ClientError, Request};
@@ -68,9 +69,9 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     } = done;
     if unchanged > 0 {
         let records = counted(unchanged, "record");
-        session.out.hint(&format!(
+        note_on_terminal(&format!(
             "no new revision for {records} that the store had already"
-        ))?;
+        ));
     }
     let mut line = format!("wrote {}", counted(written, "record"));
     if args.if_absent {
@@ -203,7 +204,12 @@ async fn send_absent(session: &Session, batch: &Lines) -> Result<Done, CliError>
 
 /// Writes the first records of a batch, except those that the store has already.
 async fn send_changed(session: &Session, sender: &mut Sender, batch: &Lines) -> Result<Done, CliError> {
-    let is_unchanged = unchanged::among_first(&session.db, batch).await?;
+    let compared = match sender.can_read {
+        true => unchanged::among_first(&session.db, batch).await?,
+        false => None,
+    };
+    sender.can_read = compared.is_some();
+    let is_unchanged = compared.unwrap_or_default();
     let is_sent = |item: &usize| is_unchanged.get(*item) != Some(&true);
     match sender.send(session, batch.records(), is_sent).await {
         Ok(written) => Ok(Done {
@@ -222,12 +228,15 @@ async fn send_changed(session: &Session, sender: &mut Sender, batch: &Lines) -> 
 #[derive(Debug)]
 struct Sender {
     bytes_max: usize,
+    /// Whether reads have reached a node so far.
+    can_read: bool,
 }
 
 impl Sender {
     const fn new() -> Self {
         Self {
             bytes_max: BATCH_BYTES,
+            can_read: true,
         }
     }
 

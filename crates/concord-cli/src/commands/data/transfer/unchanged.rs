@@ -12,8 +12,9 @@ use concord_kv::{Concord, Error, ErrorKind};
 use crate::commands::data::compare::is_same_value;
 use crate::commands::data::lines::Lines;
 
-/// Returns for each of the first records whether writing it would change nothing but its revision.
-pub(super) async fn among_first(db: &Concord, batch: &Lines) -> Result<Vec<bool>, Error> {
+/// Returns for each of the first records whether writing it would change nothing but its revision. Returns `None` if the read
+/// reaches no node: a gateway may forward only the routes that write.
+pub(super) async fn among_first(db: &Concord, batch: &Lines) -> Result<Option<Vec<bool>>, Error> {
     // The write reports an invalid record, with its line.
     let records: Vec<PutRecord> = batch
         .parsed()
@@ -23,7 +24,8 @@ pub(super) async fn among_first(db: &Concord, batch: &Lines) -> Result<Vec<bool>
     let stored = match db.get_many(records.iter().map(|record| &record.key)).await {
         Ok(stored) => stored.data,
         // The token may only write, a key is invalid, or the stored values are far larger than the new ones.
-        Err(error) if is_about_keys(&error) => return Ok(Vec::new()),
+        Err(error) if is_about_keys(&error) => return Ok(Some(Vec::new())),
+        Err(error) if error.details().any(|(name, _)| name == "client") => return Ok(None),
         Err(error) => return Err(error),
     };
     // An earlier record of the same key may change it, so the later one must be written too.
@@ -33,7 +35,7 @@ pub(super) async fn among_first(db: &Concord, batch: &Lines) -> Result<Vec<bool>
         *all_equal &= stored.as_ref().is_some_and(|stored| is_equal(record, stored));
         *all_equal
     });
-    Ok(equal.collect())
+    Ok(Some(equal.collect()))
 }
 
 fn is_about_keys(error: &Error) -> bool {

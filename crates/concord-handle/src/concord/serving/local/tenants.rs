@@ -127,6 +127,7 @@ impl Local {
         let made = self.change_once(|policy, _| {
             let mut change = policy.delete_tenant(&id, delete_keys)?;
             change.edits.extend(policy.end_past(&id));
+            change.edits.push(policy.forget_birth(&id));
             Ok((change, ()))
         });
         Ok(made.await?.1)
