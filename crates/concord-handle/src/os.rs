@@ -81,6 +81,10 @@ mod other {
         false
     }
 
+    pub(crate) const fn has_working_directory(_: u32) -> bool {
+        false
+    }
+
     pub(crate) const fn user() -> Option<u32> {
         None
     }

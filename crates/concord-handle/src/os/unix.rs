@@ -194,6 +194,11 @@ pub fn peer(stream: &Stream) -> Option<(u32, Option<u32>)> {
     Some((peer.uid(), process.filter(|id| *id != 0)))
 }
 
+/// Returns whether a process still has a working directory. Only Linux shows that.
+pub(crate) fn has_working_directory(process: u32) -> bool {
+    Path::new(&format!("/proc/{process}/cwd")).exists()
+}
+
 /// Returns the user of this process.
 pub(crate) fn user() -> Option<u32> {
     Some(rustix::process::geteuid().as_raw())

@@ -23,6 +23,8 @@ const FINISH: &[u8] = b"POST /finish HTTP/1.0\r\n\r\n";
 const FINISH_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const FINISH_REQUESTS_MAX: usize = 600;
 const LEAVE: &[u8] = b"POST /leave HTTP/1.0\r\n\r\n";
+const LEAVE_REQUESTS_MAX: usize = 4;
+const LEAVE_PAUSE: Duration = Duration::from_millis(15);
 /// How long a server without overdue work may take to end, and the pause between two looks at it.
 const END_TIMEOUT: Duration = Duration::from_secs(60);
 const END_PAUSE: Duration = Duration::from_millis(1);
@@ -73,12 +75,17 @@ impl Client {
     /// copy the directory, or change its settings. After an error, the server ends when it is idle.
     pub(super) async fn end_server(&self, directory: &Path) {
         let started = *self.started.lock();
-        let runs = || ServerRecord::running(directory).is_some_and(|server| Some(server.start) == started);
-        if !runs() || ask(directory, LEAVE).await != Some(*b"204") {
+        let own = || ServerRecord::running(directory).filter(|server| Some(server.start) == started);
+        let Some(record) = own() else { return };
+        if !agrees_to_end(directory).await {
             return;
         }
+        // A process that exits can lose its locks before it leaves its working directory.
         let ended = async {
-            while runs() || server::is_changing(directory) {
+            while own().is_some()
+                || server::is_changing(directory)
+                || os::has_working_directory(record.process)
+            {
                 sleep(END_PAUSE).await;
             }
         };
@@ -89,6 +96,17 @@ impl Client {
     pub(super) fn reached(&self) -> Option<Result<(), String>> {
         self.reached.lock().clone()
     }
+}
+
+/// Asks the server to end. It may still count a connection that this command has just closed, so a refusal is checked again.
+async fn agrees_to_end(directory: &Path) -> bool {
+    for _ in 0..LEAVE_REQUESTS_MAX {
+        match ask(directory, LEAVE).await {
+            Some(status) if status == *b"409" => sleep(LEAVE_PAUSE).await,
+            status => return status == Some(*b"204"),
+        }
+    }
+    false
 }
 
 /// Holds a connection in `kept`. Without one, the server would end as idle under a long command.
