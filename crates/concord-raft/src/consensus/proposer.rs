@@ -24,6 +24,7 @@ mod fine_timer;
 mod forward;
 mod frame;
 mod linger;
+mod pace;
 mod reach;
 mod session;
 mod task;

@@ -1,8 +1,8 @@
 //! The leader's entry builder. It combines groups of this node and of other nodes into log entries.
 //!
 //! Only a few entries are in flight at a time, and new groups are collected meanwhile. Under load an entry therefore
-//! carries many requests, while an idle leader proposes the first request immediately. A second entry would only
-//! queue behind the sync of the first one, so it begins only if it is well filled or the network is far (ADR 147).
+//! carries many requests, while an idle leader proposes the first request immediately. `pace.rs` decides when an
+//! entry begins.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::forward::{ForwardedGroup, ForwardedReplies};
-use super::linger::LONG_SYNC;
+use super::pace::{Load, WELL_FILLED_REQUESTS};
 use super::session::{Budget, Session};
 use super::time::Stamp;
 use crate::consensus::interface::{AppendError, AppendOutcome, BatchReplies};
@@ -56,8 +56,8 @@ pub(super) struct Entries<M: Machine> {
     took: [Duration; 2],
     /// How long a sync of this node took at the last answer.
     sync_time: Duration,
-    /// Whether the last entry was so large that the next one gains little from further requests.
-    was_large: bool,
+    /// The size of the newest entry.
+    newest_bytes: usize,
     /// The requests of the last entry, or half of this number before it, whichever is more.
     recent_requests: usize,
 }
@@ -76,7 +76,7 @@ impl<M: Machine> Entries<M> {
             local_first: true,
             took: [Duration::ZERO; 2],
             sync_time: Duration::ZERO,
-            was_large: false,
+            newest_bytes: 0,
             recent_requests: 0,
         }
     }
@@ -100,65 +100,20 @@ impl<M: Machine> Entries<M> {
         self.recent_requests > 2
     }
 
-    /// Records how long a sync of this node takes. Returns how much of an entry's time a shared sync can save.
-    pub(super) fn note_sync_time(&mut self, sync_time: Duration) -> Duration {
+    /// Records how long a sync of this node takes.
+    pub(super) const fn note_sync_time(&mut self, sync_time: Duration) {
         self.sync_time = sync_time;
-        if self.was_large {
-            return Duration::ZERO;
-        }
-        // Followers with faster disks commit without this one.
-        let [last, _] = self.took;
-        sync_time.min(last)
     }
 
-    /// Returns how many requests must wait before another entry is worth its cost. That is the work of dozens of requests,
-    /// and a sync for which all later requests wait.
-    pub(super) fn requests_wanted(&self, now: Instant) -> usize {
-        // Every node holds several copies of an entry in flight. So large requests take turns, from whichever node.
-        if self.in_flight.iter().map(|entry| entry.bytes).sum::<usize>() >= limits::APPEND_IN_FLIGHT_BYTES {
-            return usize::MAX;
+    pub(super) fn load(&self) -> Load {
+        Load {
+            entries: self.in_flight.len(),
+            bytes: self.in_flight.iter().map(|entry| entry.bytes).sum(),
+            oldest_began: self.in_flight.front().map(|entry| entry.began),
+            newest_bytes: self.newest_bytes,
+            took: self.took,
+            sync_time: self.sync_time,
         }
-        match self.in_flight.len() {
-            0 => 1,
-            1 if self.overlap_at().is_some_and(|at| now >= at) => 1,
-            1 if self.is_overdue(now) => 1,
-            1 if self.sync_time < LONG_SYNC && !self.is_slow() => SECOND_ENTRY_REQUESTS,
-            limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
-            _ => WELL_FILLED_REQUESTS,
-        }
-    }
-
-    /// Returns from when a second entry of any size may begin. `None`: it waits for the answer to the first one.
-    pub(super) fn overlap_at(&self) -> Option<Instant> {
-        let first = self.in_flight.front()?;
-        if self.in_flight.len() > 1 || self.is_slow() {
-            return None;
-        }
-        if self.was_large {
-            return Some(first.began);
-        }
-        let is_far = self.took.iter().all(|took| *took > self.sync_time * 2 + FAR);
-        if !is_far {
-            return None;
-        }
-        if self.sync_time < LONG_SYNC {
-            return Some(first.began);
-        }
-        // The log is free again by then, and the first entry is on the network.
-        Some(first.began + self.sync_time)
-    }
-
-    /// Returns whether the oldest entry takes far longer than its syncs explain. The next check of the deadlines notices that.
-    fn is_overdue(&self, now: Instant) -> bool {
-        let limit = self.sync_time * 2 + OVERDUE;
-        let is_late = |first: &Entry<M>| now.duration_since(first.began) > limit;
-        !self.is_slow() && self.in_flight.front().is_some_and(is_late)
-    }
-
-    /// Returns whether entries wait for slow disks, which may be those of the followers (ADR 138).
-    fn is_slow(&self) -> bool {
-        let [last, _] = self.took;
-        last >= SLOW
     }
 
     /// Returns the number of waiting requests, given that of the unsent local ones.
@@ -234,7 +189,7 @@ impl<M: Machine> Entries<M> {
     ) {
         let requests: usize = groups.iter().map(|(_, requests)| requests).sum();
         self.recent_requests = requests.max(self.recent_requests / 2);
-        self.was_large = bytes >= LARGE_ENTRY_BYTES;
+        self.newest_bytes = bytes;
         self.in_flight.push_back(Entry {
             groups,
             outcome,
@@ -292,16 +247,3 @@ pub(super) fn close<M: Machine>(groups: Vec<(Origin<M>, usize)>) {
         }
     }
 }
-
-/// The time of an entry, beyond two syncs, from which the network counts as far. A follower may need two syncs for an entry.
-const FAR: Duration = Duration::from_millis(4);
-/// The same for a single entry that is still in flight.
-const OVERDUE: Duration = Duration::from_millis(20);
-/// The size from which an entry is well filled.
-const LARGE_ENTRY_BYTES: usize = limits::ENTRY_BYTES_MAX / 2;
-/// The time of an entry that slow disks explain, and hardly a far network.
-pub(super) const SLOW: Duration = Duration::from_millis(500);
-/// The number of requests that justifies a second entry in flight while syncs are short.
-const SECOND_ENTRY_REQUESTS: usize = 32;
-/// The number of requests that justifies a third or fourth entry or group in flight.
-pub(super) const WELL_FILLED_REQUESTS: usize = 256;

@@ -12,14 +12,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A shorter sync takes about as long as the callers need to return. Their work then better overlaps with it.
-pub(super) const LONG_SYNC: Duration = Duration::from_micros(500);
-/// Requests linger for at most this part of a sync.
-const SYNC_PARTS: u32 = 2;
-/// The same on any disk. Callers do not need longer to return because the disk is slow.
-const LINGER_MAX: Duration = Duration::from_millis(20);
-/// The most answers after which no request lingers, because the callers have not returned.
-const SKIPS_MAX: u32 = 32;
+use super::pace::SKIPS_MAX;
 
 /// Decides how many requests the next entry or group waits for.
 #[derive(Debug, Default)]
@@ -42,8 +35,8 @@ struct Wait {
 }
 
 impl Linger {
-    /// Records that requests are answered while others are `waiting`, after a [`LONG_SYNC`].
-    pub(super) fn answered(&mut self, answered: usize, waiting: usize, sync_time: Duration, now: Instant) {
+    /// Records that requests are answered while others are `waiting`. Those may linger for `length`.
+    pub(super) fn answered(&mut self, answered: usize, waiting: usize, length: Duration, now: Instant) {
         if let Some(wait) = self.wait.as_mut().filter(|wait| now < wait.until) {
             wait.answered += answered;
             return;
@@ -58,7 +51,7 @@ impl Linger {
         self.wait = Some(Wait {
             before: waiting,
             answered,
-            until: now + LINGER_MAX.min(sync_time / SYNC_PARTS),
+            until: now + length,
             has_delayed: false,
         });
     }
@@ -106,18 +99,8 @@ mod tests {
     fn only_several_callers_linger() {
         for (answered, waiting, wanted) in [(1, 0, 1), (0, 5, 1), (1, 1, 2), (4, 3, 7)] {
             let mut linger = Linger::default();
-            linger.answered(answered, waiting, SYNC, Instant::now());
+            linger.answered(answered, waiting, SYNC / 2, Instant::now());
             assert_eq!(linger.requests_wanted(), wanted);
-        }
-    }
-
-    #[test]
-    fn a_wait_lasts_half_a_sync_up_to_a_limit() {
-        let now = Instant::now();
-        for (sync_time, length) in [(SYNC, SYNC / 2), (SYNC * 1_000, LINGER_MAX)] {
-            let mut linger = Linger::default();
-            linger.answered(2, 0, sync_time, now);
-            assert_eq!(linger.until(), Some(now + length));
         }
     }
 
@@ -126,7 +109,7 @@ mod tests {
         let mut linger = Linger::default();
         let mut now = Instant::now();
         let waits = (0..100).filter(|_| {
-            linger.answered(4, 4, SYNC, now);
+            linger.answered(4, 4, SYNC / 2, now);
             linger.update(4, now);
             let waits = linger.until().is_some();
             now += SYNC;

@@ -22,6 +22,7 @@ use super::fine_timer::FineTimer;
 use super::forward::{self, ForwardedGroup};
 use super::frame;
 use super::linger::Linger;
+use super::pace::Load;
 use super::reach::Reach;
 use super::session::{Pending, Session};
 use super::time::{LeaderTime, Mark, Moment};
@@ -524,8 +525,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         self.retry_pause = RETRY_PAUSE_FIRST;
         self.time.applied();
         let now = Instant::now();
-        let sync_time = self.entries.note_sync_time(self.consensus.sync_time());
-        self.expect_callers(replies.len(), sync_time, now);
+        self.entries.note_sync_time(self.consensus.sync_time());
+        self.expect_callers(replies.len(), &self.entries.load(), now);
         let mut replies = replies.into_iter();
         for (origin, requests) in finished.groups {
             let group = replies.by_ref().take(requests);
@@ -615,8 +616,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         match frame::decode_replies::<M>(message.clone()) {
             Ok((replies, complete)) => {
                 let now = Instant::now();
-                // This node's disk stands for that of the leader.
-                self.expect_callers(replies.len(), self.consensus.sync_time(), now);
+                let load = Load::of_follower(self.consensus.sync_time());
+                self.expect_callers(replies.len(), &load, now);
                 let mut taken = self.session.answer(replies, now);
                 if complete && taken.is_ok() {
                     taken = self.session.end_group();

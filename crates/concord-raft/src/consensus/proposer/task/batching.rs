@@ -1,19 +1,13 @@
 //! Decides when the waiting requests become an entry, or a group for the leader.
 
-use std::time::Duration;
-
 use concord_core::machine::Machine;
 use tokio::time::Instant;
 
 use super::{Route, Task};
 use crate::consensus::interface::Consensus;
-use crate::consensus::proposer::entries::{SLOW, WELL_FILLED_REQUESTS};
-use crate::consensus::proposer::linger::LONG_SYNC;
+use crate::consensus::proposer::pace::{Load, Pace, SLOW, WELL_FILLED_REQUESTS, YIELDS_MAX};
 use crate::consensus::proposer::session::Budget;
 use crate::limits;
-
-/// How often the task yields to callers before it proposes an entry, at most.
-const GATHER_TURNS_MAX: usize = 9;
 
 impl<M: Machine, C: Consensus<M>> Task<M, C> {
     /// Returns the number of requests that the task has taken and not sent.
@@ -21,12 +15,16 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         self.entries.waiting(self.session.unsent())
     }
 
+    fn pace(&self) -> Pace {
+        self.entries.load().pace(self.decided_at)
+    }
+
     /// Returns how many requests must wait before they alone wake the task. This is the number at which the task
     /// would send something. Any other event, including a deadline, also makes the task take waiting requests.
     pub(super) fn enough_requests(&self) -> usize {
         let waiting = self.waiting();
         // The first request starts the timer for its deadline, or for the end of its wait.
-        let has_timed_wait = self.linger.until().is_some() || self.entries.overlap_at().is_some();
+        let has_timed_wait = self.linger.until().is_some() || self.pace().overlap_at.is_some();
         if !self.session.has_callers() || (waiting == 0 && has_timed_wait) {
             return 1;
         }
@@ -41,9 +39,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
 
     /// Returns how many requests must wait before this leader proposes another entry.
     pub(super) fn entry_requests_wanted(&self) -> usize {
-        self.entries
-            .requests_wanted(self.decided_at)
-            .max(self.requests_expected())
+        self.pace().requests.max(self.requests_expected())
     }
 
     /// Returns how many requests must wait before another group goes to the leader.
@@ -75,11 +71,11 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     }
 
     /// Lets requests linger for the callers that are about to get their answers.
-    pub(super) fn expect_callers(&mut self, answered: usize, sync_time: Duration, now: Instant) {
-        if sync_time >= LONG_SYNC {
+    pub(super) fn expect_callers(&mut self, answered: usize, load: &Load, now: Instant) {
+        if let Some(length) = load.pace(now).linger {
             // After the answers, the queue may already have the next requests of these callers.
             self.take_requests();
-            self.linger.answered(answered, self.waiting(), sync_time, now);
+            self.linger.answered(answered, self.waiting(), length, now);
         }
     }
 
@@ -91,7 +87,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
 
     /// Returns when waiting requests become a second entry in flight, if that time is still to come.
     pub(super) fn second_entry_at(&self) -> Option<Instant> {
-        let at = self.entries.overlap_at()?;
+        let at = self.pace().overlap_at?;
         (at > self.decided_at && self.waiting() > 0).then_some(at)
     }
 
@@ -103,7 +99,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     pub(super) async fn gather(&mut self) {
         let is_loaded = self.session.has_callers() || self.entries.has_many_callers();
         let may_repeat = is_loaded && matches!(self.route, Route::Local) && !self.entries.has_in_flight();
-        for _ in 0..GATHER_TURNS_MAX {
+        for _ in 0..YIELDS_MAX {
             if is_loaded {
                 tokio::task::yield_now().await;
             }
