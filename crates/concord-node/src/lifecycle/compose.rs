@@ -46,7 +46,7 @@ use crate::backups::archive::Plan;
 use crate::backups::location::BackupPlace;
 use crate::configuration::certificates::Certificates;
 use crate::configuration::config::{Config, ConfigError, PeerConfig};
-use crate::configuration::settings::role::Role;
+use crate::configuration::settings::standing::RecordUse;
 use crate::lifecycle::background::state::watch_state;
 use crate::lifecycle::background::uses;
 use crate::lifecycle::first_token::Root;
@@ -97,7 +97,7 @@ pub fn open_with(
 async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<LocalNode, OpenError> {
     let mut addresses = Addresses::take(config, around.has_sockets()).await?;
     // A command would create a first token that no user gets to see.
-    let is_command = config.standing.opener.is_command() || config.standing.only_reads;
+    let is_command = config.standing.record == RecordUse::Keeps || config.standing.only_reads;
     let root = if is_command { None } else { Root::settle(config)? };
     let directory = open_directory(config, around).await?;
     around.take_directory().map_err(|reason| OpenError::Shared {
@@ -450,7 +450,7 @@ fn service_config(config: &Config, around: &Arc<dyn Surroundings>) -> ServiceCon
         watches_max: config.watches_max,
         memory_bytes: config.memory_bytes,
         keeps_capacity: config.standing.keeps_capacity,
-        guards_memory: config.role() == Role::Server,
+        guards_memory: config.role().is_server(),
         compression: config.compression,
         slow_request: config.slow_request,
         surroundings: Arc::clone(around),

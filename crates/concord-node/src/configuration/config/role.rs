@@ -8,7 +8,7 @@ impl Role {
     /// Returns the role of a process that comes with these settings.
     pub const fn of(config: &Config, opener: Opener) -> Self {
         if config.is_on_demand {
-            return Self::Server;
+            return Self::of_server(opener);
         }
         if config.stands_in {
             return Self::StandIn;
@@ -16,7 +16,20 @@ impl Role {
         if opener.is_command() {
             return Self::Command;
         }
+        if matches!(opener, Opener::Guest) {
+            return Self::Guest;
+        }
         Self::Application
+    }
+
+    const fn of_server(opener: Opener) -> Self {
+        if opener.is_command() {
+            return Self::ServerStandIn;
+        }
+        if matches!(opener, Opener::Guest) {
+            return Self::ServerGuest;
+        }
+        Self::Server
     }
 }
 

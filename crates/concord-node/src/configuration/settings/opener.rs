@@ -1,4 +1,4 @@
-//! Who opens a data directory, and why. All decisions about a directory begin with this one type.
+//! Why a process opens a data directory, and what a command reads there. Its `Role` decides about rights and settings.
 
 /// Who opens a directory. All but the first two are commands: they stand in for the program, or only read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

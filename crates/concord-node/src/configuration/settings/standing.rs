@@ -2,7 +2,6 @@
 
 use concord_core::ids::Millis;
 
-use super::opener::Opener;
 use super::role::Role;
 
 /// How a node differs from that of the program.
@@ -10,7 +9,7 @@ use super::role::Role;
 pub(crate) struct Standing {
     /// `None` until a survey has added what the directory declares.
     pub(crate) role: Option<Role>,
-    pub(crate) opener: Opener,
+    pub(crate) record: RecordUse,
     /// Whether the node changes no file.
     pub(crate) only_reads: bool,
     /// The id of the content of `concord.toml` that the settings take into account.
@@ -27,4 +26,16 @@ pub(crate) struct Standing {
     pub(crate) backups_gap: Option<String>,
     /// The id of the key with which the program encrypts its backups.
     pub(crate) key_id: Option<String>,
+}
+
+/// What a node does with the record of the program's settings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum RecordUse {
+    /// The process is the program, and records its own settings.
+    #[default]
+    Replaces,
+    /// The process is a program that continues the recorded declaration.
+    Continues,
+    /// The process stands in, and leaves the record of the program as it is.
+    Keeps,
 }

@@ -3,8 +3,8 @@
 use concord_core::memory::MemoryPlan;
 use concord_core::version::MachineVersion;
 
+use super::Role;
 use super::manifest::{NAME, Usage};
-use super::{Opener, Role};
 use crate::lifecycle::open_error::OpenErrorKind;
 
 const MIB: u64 = 1 << 20;
@@ -35,7 +35,6 @@ pub struct Refusal {
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
     pub(super) role: Role,
-    pub(super) opener: Opener,
     pub(super) last_owner: LastOwner,
     /// The node id in the settings of the process.
     pub(super) node_id: Option<u64>,
@@ -114,10 +113,12 @@ pub(super) fn why_not_own(facts: &Facts) -> Option<Refusal> {
     {
         return Some(too_large(facts.store.data_bytes, memory));
     }
-    if facts.opener == Opener::Program {
+    if facts.role.starts_program() {
         return None;
     }
-    if let (true, Some(damage)) = (facts.opener.is_command(), &facts.record_damage) {
+    if facts.role.stands_in()
+        && let Some(damage) = &facts.record_damage
+    {
         return refused(format!(
             "{NAME} {damage}: start the program, which writes it again"
         ));
@@ -130,35 +131,37 @@ pub(super) fn why_not_own(facts: &Facts) -> Option<Refusal> {
 
 fn why_not_member(facts: &Facts) -> Option<Refusal> {
     let setting = facts.member_by?;
-    match facts.opener.is_command() {
-        true => refused(format!(
+    if facts.role.stands_in() {
+        return refused(format!(
             "it belongs to the member of a cluster ({setting}), which a command never runs: start its program"
-        )),
-        false if facts.has_cluster_settings => None,
-        false => Some(Refusal {
-            kind: OpenErrorKind::Config,
-            reason: format!(
-                "it belongs to the member of a cluster ({setting}): give this process the same settings for peers. If \
-                 the node runs alone now, delete owner.json and start it again"
-            ),
-        }),
+        ));
     }
+    if facts.has_cluster_settings {
+        return None;
+    }
+    Some(Refusal {
+        kind: OpenErrorKind::Config,
+        reason: format!(
+            "it belongs to the member of a cluster ({setting}): give this process the same settings for peers. If \
+             the node runs alone now, delete owner.json and start it again"
+        ),
+    })
 }
 
 /// A server stops accepting data at its capacity. It must still start after the write that has crossed that.
 fn data_bytes_max(facts: &Facts, memory_bytes: u64) -> u64 {
     let plan = MemoryPlan::of(memory_bytes);
-    match facts.role {
-        Role::Server => plan.stores_bytes,
-        Role::Application | Role::StandIn | Role::Command => plan.capacity_bytes,
+    if facts.role.is_server() {
+        return plan.stores_bytes;
     }
+    plan.capacity_bytes
 }
 
 /// Returns the memory of a process that may have less than the program.
 fn scarce_memory(facts: &Facts) -> Option<u64> {
     let own = facts.memory_bytes?;
     // An application that starts is the program, so its memory is the measure. A server inherits that of its starter.
-    if facts.role == Role::Application && facts.opener == Opener::Program {
+    if facts.role == Role::Application {
         return None;
     }
     if facts.program_memory_bytes.is_some_and(|program| own >= program) {
@@ -190,10 +193,9 @@ const fn refused(reason: String) -> Option<Refusal> {
 mod tests {
     use super::*;
 
-    fn plain(opener: Opener) -> Facts {
+    fn plain(role: Role) -> Facts {
         Facts {
-            role: Role::of(&crate::configuration::config::Config::at("data"), opener),
-            opener,
+            role,
             last_owner: LastOwner::default(),
             node_id: None,
             has_cluster_settings: false,
@@ -213,6 +215,17 @@ mod tests {
             audit_gap: None,
             archive_gap: None,
         }
+    }
+
+    fn as_server(facts: &mut Facts, memory_bytes: u64) {
+        facts.memory_bytes = Some(memory_bytes);
+        facts.role = if facts.role.stands_in() {
+            Role::ServerStandIn
+        } else if facts.role.starts_program() {
+            Role::Server
+        } else {
+            Role::ServerGuest
+        };
     }
 
     /// Each row has the access of a program, a guest and a command: own, read or neither.
@@ -236,21 +249,15 @@ mod tests {
             (|it| it.archive_gap = Some("no key".to_owned()), "orr"),
             (|it| it.other_user = Some(7), "rrr"),
             (|it| it.conflict = Some("a copy".to_owned()), "rrr"),
-            (
-                |it| (it.role, it.memory_bytes) = (Role::Server, Some(192 * MIB)),
-                "ooo",
-            ),
-            (
-                |it| (it.role, it.memory_bytes) = (Role::Server, Some(128 * MIB)),
-                "rrr",
-            ),
+            (|it| as_server(it, 192 * MIB), "ooo"),
+            (|it| as_server(it, 128 * MIB), "rrr"),
             (|it| it.unwritable = Some("read-only".to_owned()), "rrr"),
             (|it| it.unreadable = Some("denied".to_owned()), "nnn"),
             (|it| it.last_owner.machine_version = u8::MAX, "nnn"),
         ];
         for (row, (change, expected)) in cases.into_iter().enumerate() {
-            let access = [Opener::Program, Opener::Guest, Opener::Command].map(|opener| {
-                let mut facts = plain(opener);
+            let access = [Role::Application, Role::Guest, Role::Command].map(|role| {
+                let mut facts = plain(role);
                 change(&mut facts);
                 match (why_not_read(&facts), why_not_own(&facts)) {
                     (Some(_), _) => 'n',

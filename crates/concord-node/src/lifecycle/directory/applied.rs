@@ -43,10 +43,10 @@ impl Applied {
     ) -> Self {
         let role = config.role();
         let owner = match role {
-            Role::Server => "`concord serve`",
+            Role::Server | Role::ServerGuest | Role::ServerStandIn => "`concord serve`",
             Role::StandIn | Role::Command => "a command or a stand-in",
-            Role::Application if config.is_declared => "a program with other settings",
-            Role::Application => "a program with default settings",
+            Role::Application | Role::Guest if config.is_declared => "a program with other settings",
+            Role::Application | Role::Guest => "a program with default settings",
         };
         Self {
             data_dir: absolute(&config.data_dir),
@@ -55,7 +55,7 @@ impl Applied {
             backup_folder,
             role,
             owner,
-            reloads: config.is_of_file() && role != Role::Server,
+            reloads: config.is_of_file() && !role.is_server(),
         }
     }
 
@@ -94,7 +94,7 @@ impl Applied {
         let may_upgrade = has_new_program || version.is_some_and(|version| version < MachineVersion::NEWEST);
         problems.extend(self.unloaded_file(may_upgrade));
         // In the directory of an application, that application raises the version.
-        if self.role == Role::Server && declared.other_program().is_none() {
+        if self.role.is_server() && declared.other_program().is_none() {
             problems.extend(version.and_then(old_version));
         }
         problems.extend(server.as_ref().and_then(unloaded_program));
@@ -127,7 +127,7 @@ impl Applied {
     fn unloaded_file(&self, may_upgrade: bool) -> Option<Problem> {
         let present = settings_id(&self.data_dir);
         let is_unreadable = present.is_none() && has_file(&self.data_dir);
-        if is_unreadable && self.role == Role::Server {
+        if is_unreadable && self.role.is_server() {
             return Some(Problem {
                 lacks_safeguard: true,
                 message: format!(
@@ -141,9 +141,9 @@ impl Applied {
             return None;
         }
         let advice = match self.role {
-            Role::Server if may_upgrade => UPGRADE,
-            Role::Server => RESTART,
-            Role::Application | Role::StandIn | Role::Command => {
+            Role::Server | Role::ServerGuest | Role::ServerStandIn if may_upgrade => UPGRADE,
+            Role::Server | Role::ServerGuest | Role::ServerStandIn => RESTART,
+            Role::Application | Role::Guest | Role::StandIn | Role::Command => {
                 "run `concord serve --restart` on the directory, and then restart the owner"
             }
         };

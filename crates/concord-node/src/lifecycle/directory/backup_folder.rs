@@ -10,7 +10,6 @@ use std::sync::Arc;
 use concord_raft::ports::{Disk, DiskFile, DiskLock, OpenMode};
 use parking_lot::Mutex;
 
-use super::Role;
 use super::declared::{OfFile, has_file};
 use super::manifest::{Found, absolute, root_of};
 use super::needs::Folder;
@@ -34,7 +33,7 @@ pub(super) struct BackupFolder {
 impl BackupFolder {
     /// Returns `None` for any other process, because an operator starts that. Blocks.
     pub(super) fn of(config: &Config) -> Option<Self> {
-        if config.role() != Role::Server {
+        if !config.role().is_server() {
             return None;
         }
         let data_dir = absolute(&config.data_dir);

@@ -177,7 +177,7 @@ pub struct GuestDeclaration {
 impl GuestDeclaration {
     /// Shows the declaration of this process until the result is dropped. `None` if it has none. Blocks.
     pub fn show(config: &Config) -> Option<HeldFile> {
-        if config.role() == Role::Server || !config.declares() {
+        if config.role().is_server() || !config.declares() {
             return None;
         }
         let mut random = [0; 8];

@@ -80,7 +80,7 @@ impl Needs {
             user: os::user(),
             files_user: os::user_of(&root_of(&data_dir).join(super::presence::NAME)),
             is_shared: config.shared,
-            is_on_demand: role == Role::Server || (config.is_of_file() && !config.is_member()),
+            is_on_demand: role.is_server() || (config.is_of_file() && !config.is_member()),
             is_declared: config.is_declared,
             is_stand_in: role == Role::StandIn,
             has_peers: config.peers.is_some(),

@@ -27,8 +27,9 @@ use super::locks::GuestLock;
 use super::manifest::{self, Found};
 use super::needs::Folder;
 use super::server::{self, ServerRecord};
-use super::{LastOwner, Opener, Role, Survey, presence, unused};
+use super::{LastOwner, Opener, Survey, presence, unused};
 use crate::configuration::config::Config;
+use crate::configuration::settings::standing::RecordUse;
 use crate::lifecycle::compose::{open_with, own_thread};
 use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
@@ -146,7 +147,7 @@ fn may_have_holders(config: &Config, found: &Found) -> bool {
     let has_remote_holders = match found.record() {
         Some(record) => record.has_remote_holders,
         // The settings of a command say nothing about the program.
-        None => listens(config) || config.standing.opener != Opener::Program,
+        None => listens(config) || config.standing.record != RecordUse::Replaces,
     };
     has_remote_holders
         || config.is_member()
@@ -157,7 +158,7 @@ fn may_have_holders(config: &Config, found: &Found) -> bool {
 /// Returns whether other machines can get leases from a node. The socket for guests is an interface too, and the only
 /// port of `concord serve` is that of its metrics.
 fn listens(config: &Config) -> bool {
-    let has_listener = config.interfaces.len() > usize::from(config.shared) && config.role() != Role::Server;
+    let has_listener = config.interfaces.len() > usize::from(config.shared) && !config.role().is_server();
     has_listener || config.is_member()
 }
 

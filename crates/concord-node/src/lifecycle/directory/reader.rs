@@ -112,7 +112,7 @@ impl Survey {
                 reason: error.message().to_owned(),
             });
         }
-        if self.config.standing.opener == Opener::Health && self.member_by().is_none() {
+        if self.opener == Opener::Health && self.member_by().is_none() {
             let files = StoppedFiles::read(&node, self.gaps()).await;
             node.running().stopped_files.get_or_init(|| files);
         }

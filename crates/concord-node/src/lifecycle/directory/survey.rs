@@ -28,6 +28,8 @@ const PEERS: &str = "peers";
 #[derive(Clone, Debug)]
 pub struct Survey {
     facts: Facts,
+    /// What the process reads, if it is a command.
+    pub(super) opener: Opener,
     /// The settings with which this process would own the directory.
     pub(super) config: Config,
     found: Found,
@@ -57,11 +59,10 @@ impl Survey {
         let role = Role::of(config, opener);
         let facts = Facts {
             role,
-            opener,
             last_owner,
             node_id: config.node_id.map(|id| id.get()).filter(|_| keeps_store),
             has_cluster_settings: config.is_member(),
-            member_by: member_by(opener, &found, last_owner, follows_record),
+            member_by: member_by(role, &found, last_owner, follows_record),
             record_damage: match &found {
                 Found::Unusable(damage) => Some(damage.clone()),
                 Found::Absent | Found::Intact(_) => None,
@@ -71,9 +72,11 @@ impl Survey {
                 .filter(is_denied)
                 .map(|it| it.to_string()),
             unwritable: os::check_writable(&data_dir).err().map(|it| it.to_string()),
-            other_user: users::other_user(role, opener, found.needs(), &root),
+            other_user: users::other_user(role, found.needs(), &root),
             conflict: match role {
-                Role::Application | Role::Server => conflict(config, &found, &declared),
+                Role::Application | Role::Guest | Role::Server | Role::ServerGuest | Role::ServerStandIn => {
+                    conflict(config, &found, &declared)
+                }
                 // They apply no settings of their own.
                 Role::StandIn | Role::Command => None,
             },
@@ -85,6 +88,7 @@ impl Survey {
         };
         let mut survey = Self {
             facts,
+            opener,
             config: config.clone(),
             found,
             declared,
@@ -167,7 +171,7 @@ impl Survey {
 
     /// Returns whether the program is `concord serve`. `None` if no program is recorded.
     pub fn is_on_demand(&self) -> Option<bool> {
-        self.recorded_role().map(|role| role == Role::Server)
+        self.recorded_role().map(Role::is_server)
     }
 
     /// Returns the role of the recorded program.
@@ -230,14 +234,9 @@ impl Survey {
 }
 
 /// Returns the setting by which the directory belongs to a member. A program may leave its cluster on purpose.
-fn member_by(
-    opener: Opener,
-    found: &Found,
-    last_owner: LastOwner,
-    follows_record: bool,
-) -> Option<&'static str> {
+fn member_by(role: Role, found: &Found, last_owner: LastOwner, follows_record: bool) -> Option<&'static str> {
     let of_last_owner = last_owner.is_member.then_some("peers or cluster.from_archive");
-    if opener == Opener::Program {
+    if role.starts_program() {
         return of_last_owner;
     }
     if follows_record || found.needs().is_some_and(|needs| needs.from_archive) {

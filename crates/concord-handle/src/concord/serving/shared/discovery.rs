@@ -39,6 +39,7 @@ pub(super) struct Discovery {
     pub(super) directory: Directory,
     pub(super) link: SocketLink,
     pub(super) config: Config,
+    /// The role at the start, also after a takeover.
     role: Role,
     /// [`Opener::Program`] also after a takeover.
     pub(super) opener: Opener,
@@ -145,9 +146,9 @@ impl Discovery {
         let process = os::peer(&stream).and_then(|(_, process)| process);
         self.link.set_peer(self.directory.describe_owner(process));
         // I34: the server with `concord.toml` has a declaration, so a command hands over to it as well.
-        let has_claim = !self.opener.is_command() || (self.role == Role::Server && self.config.declares());
+        let has_claim = !self.role.stands_in() || (self.role.is_server() && self.config.declares());
         let can_own = has_claim && self.survey(is_takeover).to_own().is_ok();
-        if !self.opener.is_command() && self.declaration.lock().is_none() {
+        if !self.role.stands_in() && self.declaration.lock().is_none() {
             *self.declaration.lock() = GuestDeclaration::show(&self.config);
         }
         let greeted = self.link.greet(&mut stream, can_own).await?;
@@ -163,10 +164,7 @@ impl Discovery {
 
     /// I34: the member of a cluster is never the guest of a store outside its cluster.
     fn check_owner(&self, process: Option<u32>) -> Result<(), OpenError> {
-        let setting = self
-            .config
-            .cluster_setting()
-            .filter(|_| !self.opener.is_command());
+        let setting = self.config.cluster_setting().filter(|_| !self.role.stands_in());
         let Some(setting) = setting.filter(|_| !self.directory.record().is_member) else {
             return Ok(());
         };
@@ -183,9 +181,9 @@ impl Discovery {
 
     /// I34: a guest names each of its safeguards that the owner lacks. The health check of the owner does so too.
     pub(super) async fn report_lacking(&self) {
-        if self.role == Role::Server {
+        if self.role.is_server() {
             record_settings_file(&self.config);
-        } else if self.opener.is_command() {
+        } else if self.role.stands_in() {
             return;
         }
         let deadline = Instant::now() + RECORD_TIMEOUT;
@@ -206,7 +204,7 @@ impl Discovery {
 
     /// Looks at the directory. `is_takeover` says that this handle has been a guest.
     pub(super) fn survey(&self, is_takeover: bool) -> Survey {
-        let opener = match self.opener.is_command() || !is_takeover {
+        let opener = match self.role.stands_in() || !is_takeover {
             true => self.opener,
             false => Opener::Guest,
         };
@@ -215,13 +213,13 @@ impl Discovery {
 
     /// Returns the state that this process reads. `None`: it becomes the owner.
     fn way(&self, survey: &Survey, is_takeover: bool) -> Result<Option<Time>, Miss> {
-        let may_create = !self.opener.is_command() || (self.role == Role::StandIn && !is_takeover);
+        let may_create = !self.role.stands_in() || (self.role == Role::StandIn && !is_takeover);
         if !survey.has_store() && !may_create {
             return Err(Miss::Unable(self.directory.no_store()));
         }
         let (way, can_read) = (
             survey.reads_at(),
-            !self.opener.is_command() || survey.check_read().is_ok(),
+            !self.role.stands_in() || survey.check_read().is_ok(),
         );
         way.map_err(|refusal| Miss::Unable(self.directory.refusal(refusal, can_read)))
     }
@@ -230,7 +228,7 @@ impl Discovery {
     async fn attempt(&self, is_takeover: bool) -> Result<Found, Miss> {
         let fingerprint = Fingerprint::of(self.directory.path());
         let mut survey = self.survey(is_takeover);
-        if self.opener.is_command() {
+        if self.role.stands_in() {
             // Nothing below may change the files of a running node.
             match self.directory.holder() {
                 Holder::None => {}
@@ -243,7 +241,7 @@ impl Discovery {
             let node = self.read(&mut survey, time, &fingerprint).await?;
             return Ok(Found::Reader(node, fingerprint, Box::new(survey)));
         }
-        if self.opener.is_command() && survey.has_store() && !survey.knows_members() {
+        if self.role.stands_in() && survey.has_store() && !survey.knows_members() {
             // The directory of an earlier release may belong to a member, whose files must stay as they are.
             let node = self.read(&mut survey, Time::Stored, &fingerprint).await?;
             drop(node.shutdown().await);
@@ -258,9 +256,7 @@ impl Discovery {
             .to_own()
             .map_err(|it| Miss::Unable(self.directory.refusal(it, true)))?;
         self.declaration.lock().take();
-        Ok(Found::Node(
-            owner::open(config, self.role, self.opener, lock).await?,
-        ))
+        Ok(Found::Node(owner::open(config, self.role, lock).await?))
     }
 
     /// Loads the store, and checks the decision with what it shows.
@@ -332,7 +328,7 @@ impl Discovery {
         must_stop: &mut watch::Receiver<bool>,
     ) -> Result<Option<Found>, OpenError> {
         let (began, mut pause, mut reported) = (Instant::now(), PAUSE_FIRST, String::new());
-        let lets_others_first = self.opener.is_command() || self.survey(true).is_small();
+        let lets_others_first = self.role.stands_in() || self.survey(true).is_small();
         loop {
             let Some(connected) = unless_stopped(must_stop, self.connect(true)).await else {
                 return Ok(None);

@@ -10,7 +10,7 @@ use concord_audit::Origin;
 use concord_core::memory::MemoryPlan;
 use concord_input::path::FileId;
 use concord_node::config::{Config, ConfigError};
-use concord_node::directory::{GuestLock, Opener, Role};
+use concord_node::directory::{GuestLock, Role};
 use concord_node::interface::{Bound, Interface, Server, Tls};
 use concord_node::{LocalNode, OpenError, OpenErrorKind};
 use concord_raft::StopReason;
@@ -36,29 +36,24 @@ const CALLS_BEFORE_CLOSING: Duration = Duration::from_millis(500);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Opens the node of a directory whose lock this process has taken.
-pub(super) async fn open(
-    config: &Config,
-    role: Role,
-    opener: Opener,
-    lock: Lock,
-) -> Result<LocalNode, OpenError> {
+pub(super) async fn open(config: &Config, role: Role, lock: Lock) -> Result<LocalNode, OpenError> {
     lock.change_record(|record| {
         record.is_starting = true;
-        if !opener.is_command() {
-            record.is_on_demand = role == Role::Server;
+        if !role.stands_in() {
+            record.is_on_demand = role.is_server();
         }
     });
     let (directory, lock) = (lock.directory.clone(), Arc::new(Mutex::new(Some(lock))));
     upload::remove_all(directory.path());
     #[cfg(test)]
     super::stamps::planted::before_takeover(directory.path());
-    let handover = handover(config, role, opener);
+    let handover = handover(config, role);
     let config = config.clone().interface(Guests(Arc::clone(&lock), handover));
     let opened = concord_node::open(config).await;
     if let Some(unused) = lock.lock().take() {
         unused.change_record(|record| record.is_starting = false);
     }
-    opened.map_err(|error| match (opener.is_command(), &error) {
+    opened.map_err(|error| match (role.stands_in(), &error) {
         (true, OpenError::PeersMissing { .. }) => {
             let reason =
                 "it belongs to the member of a cluster, which a command never runs: start its program";
@@ -69,12 +64,12 @@ pub(super) async fn open(
 }
 
 /// Returns to whom this owner hands its directory over.
-fn handover(config: &Config, role: Role, opener: Opener) -> Handover {
-    if opener.is_command() {
+fn handover(config: &Config, role: Role) -> Handover {
+    if role.stands_in() {
         return Handover::Always;
     }
     // I34: the handle of an application is its node, so only the server can stop being the program.
-    if role != Role::Server {
+    if !role.is_server() {
         return Handover::Never;
     }
     if config.declares() {

@@ -15,6 +15,7 @@ use tokio::runtime::Handle;
 
 use super::advance_clock;
 use crate::configuration::config::Config;
+use crate::configuration::settings::standing::RecordUse;
 use crate::lifecycle::compose::start_rules::has_writes;
 use crate::lifecycle::directory::applied::Applied;
 use crate::lifecycle::directory::backup_folder::BackupFolder;
@@ -23,7 +24,7 @@ use crate::lifecycle::directory::fence::Fence;
 use crate::lifecycle::directory::manifest::{self, Found, Manifest, Usage};
 use crate::lifecycle::directory::needs::{Needs, memory_of};
 use crate::lifecycle::directory::presence::{Finding, LOOK_INTERVAL, Presence};
-use crate::lifecycle::directory::{Opener, Role, server};
+use crate::lifecycle::directory::{Role, server};
 use crate::lifecycle::local::{LocalNode, WeakNode};
 
 /// The thread compares the record with the store at every this many looks.
@@ -63,10 +64,10 @@ struct Kept {
 
 impl Keeper {
     pub(super) fn new(config: &Config, listens: bool, runtime: Handle) -> Self {
-        let is_server = config.role() == Role::Server;
+        let is_server = config.role().is_server();
         Self {
             data_dir: manifest::absolute(&config.data_dir),
-            is_command: config.standing.opener.is_command(),
+            is_command: config.standing.record == RecordUse::Keeps,
             is_member: config.is_member(),
             listens,
             server_memory_bytes: is_server.then(|| memory_of(config)).flatten(),
@@ -117,7 +118,7 @@ impl Keeper {
             record,
             written,
             has_warned: false,
-            has_old_socket: config.role() != Role::Server && server::has_invisible_clients(&self.data_dir),
+            has_old_socket: !config.role().is_server() && server::has_invisible_clients(&self.data_dir),
         });
         self.refresh(kept, Some(node.service().node()));
         for problem in applied.problems(None).into_iter().flatten() {
@@ -130,7 +131,7 @@ impl Keeper {
     fn program_with(&self, mut own: Needs, config: &Config, found: &Found) -> Needs {
         let declared = Declarations::of(&self.data_dir, found, config.settings_file.as_deref());
         match (
-            config.standing.opener == Opener::Guest,
+            config.standing.record == RecordUse::Continues,
             declared.first(),
             found.needs(),
         ) {

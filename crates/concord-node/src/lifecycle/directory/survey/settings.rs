@@ -14,14 +14,31 @@ use concord_raft::os::OsDisk;
 use super::Survey;
 use crate::backups::location;
 use crate::configuration::config::{AuditConfig, AuthMode, BackupConfig, Config};
+use crate::configuration::settings::standing::RecordUse;
+use crate::lifecycle::directory::Role;
 use crate::lifecycle::directory::copy::has_live_original;
 use crate::lifecycle::directory::declared::has_file;
 use crate::lifecycle::directory::manifest::Found;
 use crate::lifecycle::directory::needs::{ARCHIVE_FOLDER, AuditNeeds, Needs};
-use crate::lifecycle::directory::{Opener, Role};
 
 /// How a refusal continues if only a folder shows what the program needs.
 const UNRECORDED: &str = "and its last program has recorded no settings: start the program with this release";
+
+/// From where a node gets the settings that its process does not bring.
+enum Source {
+    /// The process has all settings.
+    Nothing,
+    /// `concord.toml` adds the audit log and the backups, if the process has none.
+    File,
+    /// Another program adds them, because the process is the server with `concord.toml`.
+    OtherProgram,
+    /// No declaration is recorded, so only the folders show what the last program had.
+    Folders,
+    /// The process continues this declaration, and `concord.toml` after it.
+    Declaration(Box<Needs>),
+    /// The process stands in, and takes all settings from the directory.
+    Directory,
+}
 
 /// The settings from which a process can take the secrets that a record lacks.
 struct Secrets<'a> {
@@ -52,47 +69,95 @@ impl Survey {
     /// Sets the settings of the node. `own` are those with which the process has come.
     pub(super) fn choose_settings(&mut self, own: &Config) {
         let role = self.facts.role;
-        let acts_as = self.continue_declarations(own);
+        let source = self.source(own);
+        let record = record_with(role, &source);
+        self.add_settings(source, own);
+        let is_program = record == RecordUse::Replaces;
         // A server that stands in keeps the machine version, because the application may have an older release.
-        if role == Role::Server && acts_as != Opener::Program && self.declared.other_program().is_some() {
+        if role.is_server() && !is_program && self.declared.other_program().is_some() {
             self.config.keeps_machine_version = true;
         }
         // I35: only a setting or an application changes the limit, and only in a process that has this memory.
         let stated_bytes = self.stated_memory(own);
-        let sets_limit = stated_bytes.is_some() || (role != Role::Server && acts_as == Opener::Program);
+        let sets_limit = stated_bytes.is_some() || (is_program && !role.is_server());
         self.config.memory_bytes = stated_bytes.or(self.config.memory_bytes);
         // From here on, the settings also have what they continue. This field keeps whether the process itself declares.
         self.config.is_declared = own.declares();
         let standing = &mut self.config.standing;
         standing.role = Some(role);
-        standing.opener = acts_as;
+        standing.record = record;
         standing.keeps_capacity = !sets_limit;
         // A guest that takes over may hold leases itself. The start looks for all other holders.
-        standing.counts_downtime = self.facts.opener != Opener::Guest;
+        standing.counts_downtime = !matches!(role, Role::Guest | Role::ServerGuest);
         standing.settings_id = self.declared.file.as_ref().map(|file| file.id.clone());
     }
 
-    /// Adds what the directory declares. Returns in whose name the node runs.
-    fn continue_declarations(&mut self, own: &Config) -> Opener {
+    fn source(&self, own: &Config) -> Source {
+        let role = self.facts.role;
+        if role.is_server() && own.is_of_file() {
+            return Source::OtherProgram;
+        }
+        match role {
+            Role::Server => Source::Nothing,
+            Role::Application => self.source_at_start(own),
+            // A stand-in that creates the store has no program to stand in for, so it starts as one.
+            Role::StandIn if !self.has_store => self.source_at_start(own),
+            // This guest declares what the last program did not. That program could not hand over while it ran, so the
+            // declaration applies from the takeover on.
+            Role::Guest if self.is_first_to_declare(own) => Source::File,
+            Role::Guest | Role::ServerGuest => self.source_at_takeover(),
+            Role::ServerStandIn | Role::StandIn | Role::Command => Source::Directory,
+        }
+    }
+
+    fn source_at_start(&self, own: &Config) -> Source {
+        if own.is_of_file() {
+            return Source::Nothing;
+        }
+        if own.declares() {
+            return Source::File;
+        }
+        match self.continued_by_defaults() {
+            Some(needs) => Source::Declaration(Box::new(needs)),
+            None => Source::File,
+        }
+    }
+
+    fn is_first_to_declare(&self, own: &Config) -> bool {
+        own.declares() && self.declared.first().is_some() && !self.declared.has_declared_program()
+    }
+
+    fn source_at_takeover(&self) -> Source {
+        if let Some(needs) = self.declared.first() {
+            return Source::Declaration(Box::new(needs.clone()));
+        }
+        // A guest takes over from a damaged record with its own settings, because nothing else could write the record again.
+        if matches!(self.found, Found::Unusable(_)) {
+            return Source::Nothing;
+        }
+        Source::Folders
+    }
+
+    fn add_settings(&mut self, source: Source, own: &Config) {
         let secrets = Secrets::of(own);
-        let opener = self.facts.opener;
-        match self.facts.role {
-            Role::Server if own.is_of_file() => self.as_server(&secrets),
-            // A stand-in that creates the store has no program to stand in for.
-            Role::StandIn if opener == Opener::Command && !self.has_store => self.as_program(own, &secrets),
-            Role::Application | Role::Server if opener == Opener::Program => self.as_program(own, &secrets),
-            Role::Application | Role::Server if opener == Opener::Guest => self.as_guest(own, &secrets),
-            Role::Application | Role::Server | Role::StandIn | Role::Command => {
-                self.as_command(own, &secrets)
+        match source {
+            Source::Nothing => {}
+            Source::File => self.add_file(&secrets),
+            Source::OtherProgram => self.add_other_program(&secrets),
+            Source::Folders => self.follow_folders(own),
+            Source::Declaration(needs) => {
+                self.follow_record(&needs, &secrets);
+                self.add_file(&secrets);
             }
+            Source::Directory => self.follow_directory(own, &secrets),
         }
     }
 
     /// Returns the memory that `concord.toml` states, if no other declaration comes first and this process has it.
     fn stated_memory(&self, own: &Config) -> Option<u64> {
         let is_overruled = match self.facts.role {
-            Role::Server => false,
-            Role::Application => own.declares() || self.declared.has_declared_program(),
+            Role::Server | Role::ServerGuest | Role::ServerStandIn => false,
+            Role::Application | Role::Guest => own.declares() || self.declared.has_declared_program(),
             Role::StandIn | Role::Command => self.declared.has_declared_program(),
         };
         if is_overruled {
@@ -103,21 +168,6 @@ impl Survey {
             return None;
         }
         Some(stated)
-    }
-
-    fn as_program(&mut self, own: &Config, secrets: &Secrets<'_>) -> Opener {
-        if self.facts.role == Role::Server || own.is_of_file() {
-            return Opener::Program;
-        }
-        if !own.declares()
-            && let Some(needs) = self.continued_by_defaults()
-        {
-            self.follow_record(&needs, secrets);
-            self.add_file(secrets);
-            return Opener::Guest;
-        }
-        self.add_file(secrets);
-        Opener::Program
     }
 
     /// Returns the declaration that a start with defaults must not end.
@@ -131,40 +181,17 @@ impl Survey {
         self.declared.first().filter(is_in_force).or(of_file).cloned()
     }
 
-    fn as_server(&mut self, secrets: &Secrets<'_>) -> Opener {
-        if self.facts.opener == Opener::Command {
+    fn add_other_program(&mut self, secrets: &Secrets<'_>) {
+        if self.facts.role == Role::ServerStandIn {
             self.config.allow_new_cluster = false;
             self.config.replace_damaged = false;
         }
         if let Some(program) = self.declared.other_program().cloned() {
             self.add_lacking(&program, secrets);
         }
-        self.facts.opener
     }
 
-    fn as_guest(&mut self, own: &Config, secrets: &Secrets<'_>) -> Opener {
-        match self.declared.first().cloned() {
-            // Its declaration has waited for an owner that could not hand over.
-            Some(_)
-                if own.declares()
-                    && self.facts.role != Role::Server
-                    && !self.declared.has_declared_program() =>
-            {
-                self.add_file(secrets);
-            }
-            Some(needs) => {
-                self.follow_record(&needs, secrets);
-                self.add_file(secrets);
-                return Opener::Guest;
-            }
-            None if matches!(self.found, Found::Unusable(_)) => {}
-            None => self.follow_folders(own),
-        }
-        // Without a record, nothing says that the settings of a guest are not those of the program.
-        Opener::Program
-    }
-
-    fn as_command(&mut self, own: &Config, secrets: &Secrets<'_>) -> Opener {
+    fn follow_directory(&mut self, own: &Config, secrets: &Secrets<'_>) {
         let mut config = Config::at(&self.config.data_dir).shared();
         config.request_timeout = own.request_timeout;
         config.own_thread = own.own_thread;
@@ -177,7 +204,7 @@ impl Survey {
         self.config = config;
         let Some(needs) = self.declared.first().cloned() else {
             self.follow_folders(own);
-            return self.facts.opener;
+            return;
         };
         self.follow_record(&needs, secrets);
         self.add_file(secrets);
@@ -188,7 +215,6 @@ impl Survey {
             config.auth = AuthMode::On;
         }
         config.backup.continuous |= needs.from_archive && config.standing.backups_gap.is_none();
-        self.facts.opener
     }
 
     /// Continues all that the settings of this process do not replace.
@@ -248,7 +274,7 @@ impl Survey {
                 let has_schedule = needs.backup.interval_ms.is_some() || config.backup.interval.is_some();
                 let is_needed = needs.backup.continuous
                     || config.has_archive()
-                    || (has_schedule && !self.facts.opener.is_command());
+                    || (has_schedule && !self.facts.role.stands_in());
                 self.facts.archive_gap = is_needed.then(|| gap.clone());
                 config.standing.backups_gap = Some(gap);
             }
@@ -257,7 +283,8 @@ impl Survey {
 
     /// Follows what the folders of the directory show.
     fn follow_folders(&mut self, own: &Config) {
-        let (config, is_command) = (&mut self.config, self.facts.opener.is_command());
+        let is_command = self.facts.role.stands_in();
+        let config = &mut self.config;
         let backups = names_in(&config.data_dir.join(location::DIRECTORY));
         let has_audit = !names_in(&config.data_dir.join(AuditNeeds::DEFAULT_DIR)).is_empty();
         if has_audit && config.audit.is_none() {
@@ -279,6 +306,19 @@ impl Survey {
         }
         // The program may have an archive elsewhere.
         config.standing.keeps_log = is_command;
+    }
+}
+
+/// Returns what a process does with the record of the program.
+fn record_with(role: Role, source: &Source) -> RecordUse {
+    match source {
+        // A process that continues no declaration is the program. That includes a guest that has found no record.
+        Source::Nothing | Source::File | Source::Folders => RecordUse::Replaces,
+        Source::Declaration(_) => RecordUse::Continues,
+        Source::Directory => RecordUse::Keeps,
+        Source::OtherProgram if role.stands_in() => RecordUse::Keeps,
+        Source::OtherProgram if role.starts_program() => RecordUse::Replaces,
+        Source::OtherProgram => RecordUse::Continues,
     }
 }
 

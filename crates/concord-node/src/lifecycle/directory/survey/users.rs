@@ -4,13 +4,13 @@ use std::path::Path;
 use std::{fs, io};
 
 use crate::lifecycle::directory::needs::Needs;
-use crate::lifecycle::directory::{Opener, Role, manifest};
+use crate::lifecycle::directory::{Role, manifest};
 use crate::os;
 
 const ROOT: u32 = 0;
 
 /// Returns the user whose directory this process would spoil as its owner.
-pub(super) fn other_user(role: Role, opener: Opener, needs: Option<&Needs>, root: &Path) -> Option<u32> {
+pub(super) fn other_user(role: Role, needs: Option<&Needs>, root: &Path) -> Option<u32> {
     let user = os::user()?;
     let identity = root.join("identity");
     let Some(store_user) = os::user_of(&identity) else {
@@ -24,7 +24,7 @@ pub(super) fn other_user(role: Role, opener: Opener, needs: Option<&Needs>, root
         return None;
     }
     // A platform may give each start of an application another user with the same group. So any user but root may start it.
-    if role == Role::Application && opener == Opener::Program && user != ROOT {
+    if role == Role::Application && user != ROOT {
         return None;
     }
     let last_user = match needs {
@@ -36,7 +36,7 @@ pub(super) fn other_user(role: Role, opener: Opener, needs: Option<&Needs>, root
 
 /// I35: any client may start the server, so that must not take a directory without a store from its owner.
 fn other_user_of_empty(role: Role, user: u32, root: &Path) -> Option<u32> {
-    if role != Role::Server {
+    if !role.is_server() {
         return None;
     }
     let owner = os::user_of(root)?;

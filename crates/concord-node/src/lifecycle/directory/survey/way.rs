@@ -2,7 +2,7 @@
 
 use super::Survey;
 use crate::lifecycle::directory::declared::has_file;
-use crate::lifecycle::directory::{Opener, Refusal, Role, Time, server};
+use crate::lifecycle::directory::{Opener, Refusal, Time, server};
 
 impl Survey {
     /// Returns whether this command is a client of `concord serve`, and so never runs the node itself (ADR 143).
@@ -10,7 +10,7 @@ impl Survey {
         if !self.has_store {
             return false;
         }
-        let opener = self.facts.opener;
+        let opener = self.opener;
         // A service has clients also in the directory of an application, and `health` speaks for them.
         if opener == Opener::Health && server::is_service(&self.config.data_dir) {
             return true;
@@ -33,7 +33,7 @@ impl Survey {
             return false;
         }
         match self.recorded_role() {
-            Some(role) => role == Role::Server,
+            Some(role) => role.is_server(),
             // A restored directory without `concord.toml` may be meant for `concord start`, which a server would block.
             None => has_file(&self.config.data_dir),
         }
@@ -50,7 +50,7 @@ impl Survey {
     ///
     /// Why it can do neither.
     pub fn reads_at(&self) -> Result<Option<Time>, Refusal> {
-        let opener = self.facts.opener;
+        let opener = self.opener;
         let time = match opener {
             Opener::Program | Opener::Guest | Opener::Command => return self.to_own().map(|_| None),
             // It may run for days.
@@ -75,7 +75,7 @@ impl Survey {
 
     /// Returns whether the program would record this read in its audit log.
     fn is_audited(&self) -> bool {
-        match self.facts.opener {
+        match self.opener {
             Opener::Backup { .. } => self.audit().is_some(),
             Opener::Read { .. } | Opener::ReadPast { .. } | Opener::Follow | Opener::Browse => {
                 self.audit() == Some(true)
@@ -92,11 +92,11 @@ impl Survey {
                 "no program runs, and the directory belongs to the member of a cluster ({setting}): its data may be old"
             ));
         }
-        if self.facts.opener.follows() {
+        if self.opener.follows() {
             notes.push("no program runs: no key and no lease expires until a process writes".to_owned());
         }
         match self.to_own() {
-            Err(refusal) if self.facts.opener == Opener::Browse => {
+            Err(refusal) if self.opener == Opener::Browse => {
                 notes.push(format!(
                     "this process only reads the directory, because {}",
                     refusal.reason
