@@ -194,14 +194,9 @@ def test_a_claim_whose_answer_is_lost_gets_its_job_without_waiting_for_the_ttl(r
         assert wait_for(lambda: attempts) == [1]
 
 
-def test_a_renewal_names_the_last_revision_unless_the_node_rejects_it(relayed, relay):
+def test_a_renewal_names_the_last_revision(relayed, relay):
     bodies = []
-    answers = iter(
-        [
-            (200, json.dumps({"data": {"cancelled": [], "lost": [], "revision": 41}}).encode()),
-            rejection(400, "invalid_request"),
-        ]
-    )
+    answers = iter([(200, json.dumps({"data": {"cancelled": [], "lost": [], "revision": 41}}).encode())])
 
     def intercept(path, body):
         if path.endswith("/renew"):
@@ -211,9 +206,9 @@ def test_a_renewal_names_the_last_revision_unless_the_node_rejects_it(relayed, r
     relay.intercept = intercept
     relayed.queue("mail").worker(ttl=6)(print)
     with working(relayed):
-        wait_for(lambda: len(bodies) >= 4)
-    assert bodies[1:3] == [{"claims": [], "revision": 41}, {"claims": []}]
-    assert bodies[3]["revision"] > 0
+        wait_for(lambda: len(bodies) >= 3)
+    assert bodies[1] == {"claims": [], "revision": 41}
+    assert bodies[2]["revision"] not in (0, 41)
 
 
 async def test_renewals_do_not_wait_for_the_executor_of_the_application(node, remote):

@@ -19,7 +19,7 @@
 //! ```
 //!
 //! If a node does not answer, the client sends the request to the next one, and the cluster applies a repeated write
-//! only once. The servers must run release 0.3.0 or a later one. [`http`] sends requests with JSON to any release.
+//! only once. The servers must run release 0.8.0 or a later one. [`http`] sends requests with JSON to any release.
 
 mod concord;
 mod error;

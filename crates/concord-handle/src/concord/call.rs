@@ -80,12 +80,8 @@ const fn own_timeout(number: u64) -> Option<Duration> {
 }
 
 /// The words with which every release begins its error for a call that it cannot decode. They are part of the format.
+#[cfg(feature = "embedded")]
 pub(super) const MALFORMED: &str = "the call is malformed";
-
-/// Returns whether a server could not decode a call, for example because it has an earlier release.
-pub(super) fn is_malformed(error: &Error) -> bool {
-    error.kind() == crate::error::ErrorKind::InvalidRequest && error.message().starts_with(MALFORMED)
-}
 
 /// The room that the encoding of a call or an answer begins with. Most need no more.
 pub(super) const USUAL_BYTES: usize = 256;
@@ -137,6 +133,7 @@ calls! { local:
         = later!(local.query(plan, &steps, output, at, cursor));
     10 Reads explain[plan](steps: Vec<Step>) -> Answer<Explanation>
         = later!(local.explain(plan, &steps));
+    #[cfg_attr(not(test), expect(dead_code, reason = "only earlier clients send it"))]
     11 Reads indexes[plan]() -> Answer<Vec<IndexStatus>>
         = local.indexes(plan);
     12 Reads index[plan](name: IndexName) -> Answer<IndexStatus>
@@ -229,6 +226,7 @@ calls! { local:
         = Operation::ready(local.status().map(Member::all_of));
     69 Change set_voters(count: Option<u64>) -> ()
         = later!(local.set_voters(count.map(|count| u8::try_from(count).unwrap_or(u8::MAX))));
+    #[cfg_attr(not(test), expect(dead_code, reason = "only earlier clients send it"))]
     70 Change recover_cluster(is_confirmed: bool) -> ClusterRecovery
         = later!(async { Ok(ClusterRecovery::of(local.recover_cluster(is_confirmed).await?, is_confirmed)) });
     79 Change recover_cluster_from(is_confirmed: bool, survivor: Option<NodeId>) -> (Vec<String>, ClusterRecovery)

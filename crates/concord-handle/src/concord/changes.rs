@@ -54,7 +54,7 @@ impl Concord {
     ///
     /// # Errors
     ///
-    /// Those of [`Concord::get`], and `unsupported` from a server before release 0.4.0.
+    /// Those of [`Concord::get`].
     pub async fn restores(&self) -> Result<Answer<Vec<PastRestore>>, Error> {
         let mut plan = self.read_plan();
         plan.consistency = ReadConsistency::Eventual;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Concord, by_backend, call};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 
 /// How long a reading of the leader's clock dates new jobs.
 const READING_AGE_MAX: Duration = Duration::from_secs(1);
@@ -113,11 +113,7 @@ impl Concord {
 
     async fn ask_for_clock(&self, timeout: Duration) -> Result<Reading, Error> {
         let asked = Instant::now();
-        let time = match call::wall_clock(self, ReadPlan::new(ReadConsistency::Leader, timeout)).await {
-            // A server of release 0.6 cannot tell it.
-            Err(error) if error.kind() == ErrorKind::Unsupported => self.own_wall_clock(),
-            time => time?,
-        };
+        let time = call::wall_clock(self, ReadPlan::new(ReadConsistency::Leader, timeout)).await?;
         let answered = Instant::now();
         let reading = Reading {
             time,

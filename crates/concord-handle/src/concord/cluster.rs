@@ -29,7 +29,7 @@ impl Concord {
     ///
     /// # Errors
     ///
-    /// `forbidden` if the caller may not read the status; `unsupported` from a server before 0.4.0.
+    /// `forbidden` if the caller may not read the status.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         call::members(self).await
     }

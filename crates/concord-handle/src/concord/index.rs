@@ -24,7 +24,7 @@ use super::read::{read_options, takes_plan};
 use super::write::{Write, WriteKind};
 use super::{Concord, IndexValue, by_backend, call};
 use crate::answer::Answer;
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::limits;
 use concord_core::options::ReadPlan;
 
@@ -275,13 +275,11 @@ impl<'a> IntoFuture for ListIndexes<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let (concord, plan) = (self.concord, self.plan);
-        call::whole_indexes(concord, plan, None).and_then(move |found| match found {
-            Err(error) if error.kind() == ErrorKind::Unsupported => call::indexes(concord, plan),
-            found => Operation::ready(found.map(|all| {
+        call::whole_indexes(self.concord, self.plan, None).and_then(|found| {
+            Operation::ready(found.map(|all| {
                 let each = all.data.into_iter().map(|whole| whole.status);
                 Answer::new(each.collect(), all.revision, all.now)
-            })),
+            }))
         })
     }
 }
@@ -312,8 +310,6 @@ impl<'a> IntoFuture for GetIndex<'a> {
                     Some(whole) => Operation::ready(Ok(Answer::new(whole.status, one.revision, one.now))),
                     None => call::index(concord, plan, name),
                 },
-                // A server of release 0.4.0.
-                Err(error) if error.kind() == ErrorKind::Unsupported => call::index(concord, plan, name),
                 Err(error) => Operation::ready(Err(error)),
             })
         })
@@ -564,7 +560,7 @@ impl<'a> IntoFuture for Lookup<'a> {
     }
 }
 
-/// Returns the fields of both values. A single one stays as it is, because servers before release 0.5.0 know no tuples.
+/// Returns the fields of both values. A single one stays as it is.
 fn joined(first: Option<Literal>, second: Option<Literal>) -> Option<Literal> {
     match (first, second) {
         (Some(first), Some(second)) => Some(tuple(&[first, second])),

@@ -197,7 +197,7 @@ pub(super) const ID_MAX: u64 = (1 << 53) - 1;
 
 /// Chooses the id of a new lease at random, unless the caller has chosen it.
 ///
-/// The node does the same for every interface. A handle needs it for servers of release 0.3, which count from 1.
+/// The node does the same for every interface. A handle chooses first, so that each retry is the same request.
 pub(super) fn choose_lease(command: &mut Command, concord: &Concord) -> Result<(), Error> {
     if let Command::LeaseGrant { lease, .. } = command
         && lease.get() == 0

@@ -18,7 +18,9 @@ use futures::Stream;
 use futures::stream::{self, TryStreamExt as _};
 use serde::Serialize;
 
-pub(super) use self::steps::{Step, compile, without_json};
+#[cfg(feature = "embedded")]
+pub(super) use self::steps::without_json;
+pub(super) use self::steps::{Step, compile};
 use super::condition::Bindings;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
@@ -143,17 +145,7 @@ impl<'a> Query<'a> {
 
     fn found(mut self, output: Output) -> Operation<'a, Result<Found, Error>> {
         call::checked(self.take_steps(), |steps| {
-            let send = move |steps, cursor| {
-                call::query(self.concord, self.plan, steps, output, self.revision, cursor)
-            };
-            let Some(of_documents) = self.concord.is_remote().then(|| without_json(&steps)).flatten() else {
-                return send(steps, self.cursor);
-            };
-            send(steps, self.cursor.clone()).and_then(move |found| match found {
-                // A server of release 0.3 does not know the step, and answers from documents only.
-                Err(error) if call::is_malformed(&error) => send(of_documents, self.cursor),
-                found => Operation::ready(found),
-            })
+            call::query(self.concord, self.plan, steps, output, self.revision, self.cursor)
         })
     }
 

@@ -123,14 +123,9 @@ impl<'a> IntoFuture for RecoverCluster<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         Operation::waiting(async move {
-            match call::recover_cluster_from(self.concord, self.is_confirmed, self.survivor).await {
-                Ok((warnings, recovery)) => Ok(ClusterRecovery { warnings, ..recovery }),
-                // A server of release 0.5.0 cannot check the survivor.
-                Err(error) if call::is_malformed(&error) && self.survivor.is_none() => {
-                    call::recover_cluster(self.concord, self.is_confirmed).await
-                }
-                Err(error) => Err(error),
-            }
+            let (warnings, recovery) =
+                call::recover_cluster_from(self.concord, self.is_confirmed, self.survivor).await?;
+            Ok(ClusterRecovery { warnings, ..recovery })
         })
     }
 }

@@ -132,8 +132,7 @@ impl Concord {
 
     /// Like [`Concord::revert`], for several revisions. Keys that have changed after the last one stay as they are.
     ///
-    /// The caller must be able to read all keys, or all with the [`Undo::prefix`]. A server before release 0.4.0 answers
-    /// `unsupported`.
+    /// The caller must be able to read all keys, or all with the [`Undo::prefix`].
     pub fn revert_range(&self, revisions: RangeInclusive<Revision>) -> Undo<'_> {
         let (first, last) = revisions.into_inner();
         Undo {

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::testing::Cluster;
-use crate::tests::link::{PATIENCE, of_release_0_6, open, remote};
+use crate::tests::link::{PATIENCE, open, remote};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_core::wire::{Input, Wire as _};
 use concord_remote::http::ClientError;
 use concord_remote::{Attempt, Calls, Delivery, Link};
 use futures::future::{BoxFuture, FutureExt as _};
@@ -20,8 +19,6 @@ type Delay = dyn Fn(&Attempt) -> BoxFuture<'static, ()> + Send + Sync;
 struct Direct {
     db: Concord,
     on_the_way: Box<Delay>,
-    /// The node does not know the calls with higher numbers.
-    last_call: u64,
 }
 
 impl fmt::Debug for Direct {
@@ -36,10 +33,7 @@ impl Link for Direct {
             let (revision, answer) = (self.db.revision(), Ok(attempt.call));
             return stream::iter([Ok(Delivery { revision, answer })]).boxed();
         }
-        let mut call = attempt.call.clone();
-        if u64::read(&mut Input::new(&call, 0)).unwrap() > self.last_call {
-            call = u64::MAX.to_wire();
-        }
+        let call = attempt.call.clone();
         let (db, way) = (self.db.clone(), (self.on_the_way)(&attempt));
         let answers = async move {
             way.await;
@@ -70,16 +64,6 @@ pub(crate) fn remote_with<F: Future<Output = ()> + Send + 'static>(
     connect(Direct {
         db: db.clone(),
         on_the_way: Box::new(move |attempt| on_the_way(attempt).boxed()),
-        last_call: u64::MAX,
-    })
-}
-
-/// Returns a remote handle whose server knows only the calls of release 0.6.
-pub(crate) fn of_release_0_6(db: &Concord) -> Concord {
-    connect(Direct {
-        db: db.clone(),
-        on_the_way: Box::new(|_| async {}.boxed()),
-        last_call: 88,
     })
 }
 

@@ -34,7 +34,7 @@ impl ClientError {
             code: "unsupported".to_owned(),
             message: format!(
                 "{endpoint} does not know /api/v1/calls, which this client needs: upgrade the servers to release \
-                 0.3.0 or later first, and check the path of the endpoint"
+                 0.8.0 or later first, and check the path of the endpoint"
             ),
             details: serde_json::json!({ "outdated": true }),
         }

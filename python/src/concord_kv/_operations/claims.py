@@ -10,7 +10,7 @@ from .._client import HURRIED_SECONDS, Client
 from .._drivers import Driver
 from .._drivers.native import native_threads
 from .._drivers.threads import Threads, finish
-from .._errors import Error, Lost, OutcomeUnknown, is_forgotten
+from .._errors import Lost, OutcomeUnknown, is_forgotten
 from .._times import steady_clock
 from .._transport.messages import Request
 from .._transport.scope import Scope
@@ -44,14 +44,7 @@ class WorkerLease(Lease):
         revision = self._revision
         claims = self.claims.copy()
         body: Fields = {"claims": list(claims)} if revision is None else {"claims": list(claims), "revision": revision}
-        try:
-            answer = await self.client.call(self.renewal(f"{self.path}/renew", body), scope, driver).run()
-        except Error as error:
-            if revision is None or error.code != "invalid_request":
-                raise
-            # During an upgrade, the next node can be of release 0.7, which rejects the field.
-            self._revision = None
-            return await self.check_claims(driver, scope)
+        answer = await self.client.call(self.renewal(f"{self.path}/renew", body), scope, driver).run()
         self._revision = answer.get("revision")
         for token in claims.keys() & {*answer["cancelled"], *answer["lost"]}:
             claims[token].is_lost = True

@@ -15,7 +15,6 @@ class Limiter:
         self._rule: Fields = {"rate": integer(rate, "rate"), "per": encode_duration(per)}
         if burst is not None:
             self._rule["burst"] = integer(burst, "burst")
-        # Release 0.7 rejects the field.
         if stagger:
             self._rule["stagger"] = True
 

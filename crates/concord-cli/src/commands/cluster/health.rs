@@ -25,8 +25,6 @@ struct Health {
     node_id: u64,
     cluster_id: Option<String>,
     findings: Vec<Finding>,
-    /// Release 0.6 does not send it.
-    #[serde(default)]
     clusters: Vec<Cluster>,
 }
 
@@ -37,11 +35,7 @@ struct Finding {
     node_id: Option<u64>,
     message: String,
     advice: Option<String>,
-    /// Release 0.5 does not send it.
-    #[serde(default)]
     secondary: bool,
-    /// Release 0.6 does not send it.
-    #[serde(default)]
     silent_member: bool,
 }
 

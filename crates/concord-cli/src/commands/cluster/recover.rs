@@ -42,11 +42,7 @@ pub(crate) async fn run(
     is_confirmed: bool,
     survivor: Option<u64>,
 ) -> Result<(), CliError> {
-    // Release 0.5.0 rejects the second field.
-    let body = match survivor {
-        Some(survivor) => json!({ "confirm": is_confirmed, "survivor": survivor }),
-        None => json!({ "confirm": is_confirmed }),
-    };
+    let body = json!({ "confirm": is_confirmed, "survivor": survivor });
     let request = Request::post("/api/v1/cluster/recover").json(&body);
     let request = if is_confirmed { request } else { request.harmless() };
     // The node waits for silent members, and then for the recovered cluster.

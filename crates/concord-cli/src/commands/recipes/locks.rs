@@ -23,14 +23,7 @@ pub(super) async fn list(
         let request = Request::get(LOCKS)
             .query("prefix", prefix)
             .query("after", after.as_ref());
-        let page: Value = match client.send(&request.clone().query("all", Some(true))).await {
-            Err(error) if error.code() == "invalid_request" => {
-                let page = client.send(&request).await?.data()?;
-                out.hint("a server before release 0.4.0 lists no locks of etcd, and those of a tenant only with --prefix ID#")?;
-                page
-            }
-            answer => answer?.data()?,
-        };
+        let page: Value = client.send(&request.query("all", Some(true))).await?.data()?;
         let read = async |name: &Value| {
             let path = format!("{LOCKS}/{}", encode(&plain(name.get("name"))));
             let etcd = name.get("etcd").and_then(Value::as_bool);

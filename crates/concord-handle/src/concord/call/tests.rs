@@ -128,14 +128,6 @@ fn value(kind: &str, bytes: &Bytes) -> String {
 }
 
 #[test]
-fn the_error_of_a_released_server_for_an_unknown_step_is_recognised() {
-    assert!(is_malformed(&Error::invalid_request(
-        "the call is malformed: unknown variant at byte 9"
-    )));
-    assert!(!is_malformed(&Error::invalid_request("the key is empty")));
-}
-
-#[test]
 fn every_call_has_committed_bytes() {
     let number = |call: &Bytes| u64::read(&mut Input::new(call, 0)).unwrap();
     let calls = lines().filter(|(kind, ..)| *kind == "call");

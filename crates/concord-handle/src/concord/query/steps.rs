@@ -88,6 +88,7 @@ pub(in crate::concord) fn compile(steps: &[Step]) -> Result<Query, Error> {
 }
 
 /// Returns the query of a table as one that looks only into documents; `None` for any other query.
+#[cfg(feature = "embedded")]
 pub(in crate::concord) fn without_json(steps: &[Step]) -> Option<Vec<Step>> {
     let is_other = |step: &Step| !matches!(step, Step::ReadJson(_));
     (!steps.iter().all(is_other)).then(|| steps.iter().filter(|step| is_other(step)).cloned().collect())

@@ -13,7 +13,7 @@ async fn state_of(queue: &Queue<u32>, id: &str) -> Option<(JobState, u32)> {
 #[tokio::test]
 async fn a_job_is_found_and_cancelled_in_every_state() {
     let node = open().await;
-    for db in [node.clone(), remote(&node), of_release_0_6(&node)] {
+    for db in [node.clone(), remote(&node)] {
         let (queue, later) = (db.queue::<u32>("q"), db.now() + HOUR);
         let mut puppet = Puppet::start(worker(&queue).backoff(HOUR * 8, HOUR * 8));
         queue.enqueue(&1).id("later").at(later).await.unwrap();
@@ -182,7 +182,7 @@ async fn a_transaction_cancels_only_with_its_commit_and_follows_a_job_that_moves
 #[tokio::test]
 async fn a_transaction_runs_again_if_its_job_has_ended_meanwhile() {
     let node = open().await;
-    for db in [node.clone(), remote(&node), of_release_0_6(&node)] {
+    for db in [node.clone(), remote(&node)] {
         let (queue, rows) = (db.queue::<u32>("q"), db.table::<u32>("row:"));
         for case in ["cancel and enqueue", "debounce", "only cancel"] {
             queue.enqueue(&1).id("a").await.unwrap();

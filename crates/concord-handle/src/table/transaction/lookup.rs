@@ -47,7 +47,7 @@ impl Tx {
     ///
     /// - `forbidden` unless the caller may read the whole table.
     /// - `not_found` also if the index has only keys of other prefixes.
-    /// - `unsupported` from a server before release 0.5.0, and from the commit until the cluster has machine version 6.
+    /// - `unsupported` from the commit until the cluster has machine version 6.
     pub fn lookup<K, T>(
         &self,
         table: &impl AnyTable<Id = K, Row = T>,

@@ -28,7 +28,7 @@ impl Tx {
         Ok(())
     }
 
-    /// Asks for the clusters that were not known. A server of release 0.3 names none, and passes.
+    /// Asks for the clusters that were not known.
     pub(super) async fn check_other_handles(&self) -> Result<(), Error> {
         let unchecked = std::mem::take(&mut *self.unchecked.lock());
         for other in &unchecked {

@@ -17,7 +17,7 @@ use crate::session::Session;
 const PATIENCE_PER_MIB: Duration = Duration::from_secs(1);
 
 const NOT_EMPTY: &str = "the cluster has keys, leases or indexes";
-const NOT_PERMITTED: &str = "that needs `admin`, and servers of release 0.3 or later";
+const NOT_PERMITTED: &str = "that needs `admin`";
 
 /// Returns why this import cannot keep the revisions, as far as that is known before an attempt.
 pub(super) async fn obstacle(session: &Session, args: &ImportArgs) -> Result<Option<&'static str>, CliError> {
