@@ -21,7 +21,8 @@ impl Store for Users {
     type Listed = Row;
 
     async fn get(&self, id: &str) -> Outcome<Option<User>> {
-        let found = self.0.begin_read()?.open_table(USERS)?.get(id)?;
+        let table = self.0.begin_read()?.open_table(USERS)?;
+        let found = table.get(id)?;
         Ok(found
             .map(|json| serde_json::from_slice(json.value()))
             .transpose()?)
