@@ -259,9 +259,20 @@ fn may_be_string<T: DeserializeOwned>() -> bool {
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Does [`Table::ensure_index`], and first checks the index against `T`.
     ///
-    /// It fails with `invalid_request` if `T` does not have a path, or if the index is unique and cannot compare a field,
-    /// such as a struct. If serde does not show the form of a unique field, this handle rejects rows that have an object
-    /// there.
+    /// | the path leads to | unique index | other index |
+    /// | --- | --- | --- |
+    /// | no field of `T` | `invalid_request` | `invalid_request` |
+    /// | a struct, a map, an enum with data, a `SystemTime`, a time in parts, or bytes | `invalid_request` | warning |
+    /// | a time of `jiff` or `chrono`, whose text is not in the order of time | warning | warning |
+    /// | a tuple or an array, whose items count one by one | warning | warning |
+    /// | a field with an `alias` that the index does not read | warning | warning |
+    ///
+    /// A path that `T` only writes is accepted. So is one that stored rows have, with a warning.
+    /// [`EnsureIndex::unchecked`] skips all checks.
+    ///
+    /// This handle also samples the rows that it writes. It warns once for an indexed field that is a time of day or a
+    /// decimal as text, or that `skip_serializing_if` omits. Where serde does not show the form of a field, the checks
+    /// of [`Table::ensure_index`] apply.
     pub fn ensure_typed_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
         self.ensure_index(name, extractor).of_type(RowType::of::<T>())
     }

@@ -6,6 +6,9 @@
 //!   stored ── read as T, written again ──> before      equal to stored: nothing can be lost, and after is the result
 //!   the changed row, written ────────────> after       otherwise `merge` adds to after what T has not read
 //! ```
+//!
+//! `flatten` causes two exceptions. In a struct with a flattened field, a value that `skip_serializing_if` leaves out is
+//! removed with its unknown fields. The fields of a flattened map stay, even with `skip_serializing`.
 
 mod items;
 mod merge;

@@ -1,4 +1,15 @@
-"""How a caller learns that its task has lacked room: two exceptions, and the keys of results that are gone."""
+"""How a caller learns that its task has lacked room: two exceptions, and the keys of results that are gone.
+
+A write of a task waits for room, and the tasks of a process share that wait. Then the outcome depends on the write:
+
+- A retry, a replacement, or a task that the code sends: the task fails with `StoreFull`.
+- The next link of a chain, or a callback: the task and its later links fail with `ResultLost`.
+- A part or the body of a chord: the chord fails with `ChordError`, and frees its parts.
+- A result: with `acks_late`, it takes the room of the task's job. Otherwise, or if it is larger, the task fails with
+  `ResultLost`. A next link or a chord that receives the result goes on.
+- A failure: it is stored without its traceback. If not even that fits, `get` raises `ResultLost` for ten minutes.
+- Another state, such as `STARTED`, or an errback: the worker logs it, and goes on.
+"""
 
 import contextlib
 from urllib.parse import quote

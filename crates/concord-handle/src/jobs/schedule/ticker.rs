@@ -1,6 +1,8 @@
 //! Makes the ticks of a queue's schedules, a few at a time, and corrects those that a wrong clock has stored.
 //!
-//! A tick advances the row in the transaction that enqueues its job.
+//! A tick advances the row in the transaction that enqueues its job. A correction does not repeat the last tick. Earlier
+//! ticks repeat only if the clock goes back by a day or more. For an interval, or an expression such as `*/15 * * * *`, a
+//! minute is enough.
 
 use std::collections::VecDeque;
 use std::pin::pin;
