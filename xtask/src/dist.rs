@@ -2,6 +2,9 @@
 //!
 //! All files of a platform have the same program, which is compiled once. A run works in a private directory, and then
 //! renames the complete files into the output. So two runs can share that.
+//!
+//! `--platforms x86_64-linux` builds one platform. `--wheels DIR` makes only the wheels. `--program PATH` packs a given
+//! binary, and compiles nothing. Its wheel and Debian package then require the glibc that this binary needs.
 
 mod archive;
 mod compile;

@@ -1,6 +1,8 @@
 //! `concord diff`: prints the keys that differ between two revisions, clusters or files.
 //!
 //! A cluster is read at one revision. Keys are escaped and values are JSON, so a record is always one line.
+//! A line has `-` for the old side or `+` for the new one, and then key, value and format, separated by tabs. `--keys-only`
+//! marks a changed key with `~`. `--output json` has `change`, `key`, `old` and `new`.
 
 use std::future::ready;
 use std::path::{Path, PathBuf};
