@@ -4,7 +4,7 @@ mod defaults;
 
 use std::fmt::Write as _;
 
-use concord_kv::interface::load::{self, variable_of};
+use concord_kv::interface::load;
 
 /// The tables of the file with their headings, in the order of the page.
 const SECTIONS: &[(&str, &str)] = &[
@@ -36,20 +36,21 @@ const HEAD: &str = "\
 
 Settings come from flags, the environment, a TOML file (`--config FILE` or `CONCORD_CONFIG`) and defaults. The
 first of these sources that has a setting applies. A dot in a name stands for a table of the file: `http.listen`
-is `listen` under `[http]`. Concord rejects unknown, contradictory and unused settings, and reports their lines.
-A root token gets only a warning if `auth.mode` is `off`. `concord config check` reports all errors and warnings, and
+is `listen` under `[http]`. Its variable is `CONCORD_` and its name in capitals, with `_` for each dot:
+`CONCORD_HTTP_LISTEN`.
+
+Concord rejects unknown, contradictory and unused settings. `concord config check` reports all errors and warnings, and
 `concord config show` prints the settings that would apply.
 
 Write durations as `500ms`, `30s`, `5m` or `1h`, and sizes in bytes or as `16MiB`. In the environment, separate the
-items of a list with commas. A duration without a unit is in seconds: `7` is seven seconds, and `7d` is seven days.
+items of a list with commas. A duration without a unit is in seconds.
 
-Defaults are those of the profile `dev`. Where `prod` differs, the column of defaults has both. The default \"none\"
-means that the setting has no value. `concord config reference` generates this page, and a test compares the two.
+Defaults are those of the profile `dev`, unless they name `prod`. `concord config reference` generates this page.
 ";
 
 const COLUMNS: &str = "\
-| setting | variable | default | meaning |
-| --- | --- | --- | --- |
+| setting | default | meaning |
+| --- | --- | --- |
 ";
 
 const TAIL: &str = "
@@ -79,7 +80,7 @@ pub fn setting_names() -> impl Iterator<Item = (&'static str, &'static str)> {
     load::all().map(|setting| (setting.key, setting.about))
 }
 
-/// Returns a Markdown page with the name, variable, default and meaning of each setting.
+/// Returns a Markdown page with the name, default and meaning of each setting.
 #[must_use]
 pub fn reference() -> String {
     let mut page = HEAD.to_owned();
@@ -87,10 +88,10 @@ pub fn reference() -> String {
         // Writing to a string cannot fail.
         let _ = write!(page, "\n## {heading}\n\n{COLUMNS}");
         for setting in load::all().filter(|setting| table_of(setting.key) == *table) {
-            let (key, variable) = (setting.key, variable_of(setting.key));
+            let key = setting.key;
             let default = defaults::of(setting).unwrap_or_default();
             let about = setting.about.replace('|', "\\|");
-            let _ = writeln!(page, "| `{key}` | `{variable}` | {default} | {about} |");
+            let _ = writeln!(page, "| `{key}` | {default} | {about} |");
         }
     }
     page + TAIL

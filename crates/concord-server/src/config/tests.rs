@@ -605,7 +605,7 @@ fn the_reference_has_every_setting_as_it_is() {
         "run: concord config reference > docs/reference/config.md"
     );
     for (key, _) in setting_names() {
-        let start = format!("| `{key}` | `{}` | ", variable_of(key));
+        let start = format!("| `{key}` | ");
         let rest = page.lines().find_map(|line| line.strip_prefix(&start));
         let rest = rest.unwrap_or_else(|| panic!("`{key}` needs a heading in SECTIONS"));
         assert!(!rest.starts_with(" |"), "`{key}` has no default");
