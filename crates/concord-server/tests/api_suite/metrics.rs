@@ -326,14 +326,17 @@ async fn the_older_text_format_is_served_on_request() {
 
 #[test]
 fn the_document_has_the_table_of_metrics() {
-    let mut table = "| name and labels | kind | meaning |\n| --- | --- | --- |\n".to_owned();
+    let mut table = "| name and labels | meaning |\n| --- | --- |\n".to_owned();
     for family in families() {
-        let kind = format!("{:?}", family.kind).to_lowercase();
+        let kind = match family.kind {
+            Kind::Counter | Kind::Gauge => "",
+            Kind::Histogram => " (histogram)",
+        };
         let mut name = family.full_name();
         if !family.labels.is_empty() {
             name = format!("{name}{{{}}}", family.labels.join(","));
         }
-        let row = format!("| `{name}` | {kind} | {} |\n", family.about);
+        let row = format!("| `{name}`{kind} | {} |\n", family.about);
         table.push_str(&row);
     }
     assert!(
