@@ -146,6 +146,8 @@ impl Signals {
     }
 
     pub(super) fn listen_for_job() -> io::Result<Self> {
+        // A signal that is ignored at the start, as under `nohup`, gets no handler, so the job ignores it too. SIGPIPE and
+        // SIGCHLD are exceptions. Without `/proc`, the ignored signals are unknown, and are forwarded like the others.
         let ignored = ignored_signals().unwrap_or(0);
         Self::listen_for(|kind| ignored & (1 << (kind.number() - 1)) == 0)
     }

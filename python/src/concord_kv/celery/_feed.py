@@ -29,6 +29,9 @@ from ._store import Unreachable, translate
 if TYPE_CHECKING:
     from ._transport import Transport
 
+# Half a second after the last `drain_events`, or in a callback that takes longer, a feed starts no further claim.
+# Within another second, it returns the undelivered messages, as jobs with new ids that are not marked `redelivered`.
+
 # The longest wait for a job. So a claim ends soon after the connection was last drained.
 _WAIT_SECONDS = 1
 # How often it looks at the leases, and at messages that are not delivered.

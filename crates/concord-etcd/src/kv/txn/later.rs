@@ -2,6 +2,9 @@
 //!
 //! A transaction changes no key twice. So a range sees the keys that the operations before it cover as they are after
 //! the transaction, and all others as they were before it. The history has both.
+//!
+//! This applies if the whole ranges of a transaction with writes exceed 100,000 keys or 16 MiB. If a compaction comes
+//! before the read, the client gets a timeout.
 
 use concord_core::{KeyRange, Keys, ReadView, Revision};
 use concord_kv::Error;
