@@ -55,6 +55,8 @@ pub enum StopReason {
     },
     /// An entry or a snapshot needs a newer machine version than this binary supports. The node stops, because it
     /// would apply later entries differently from the others (I24). An operator must start it with a newer release.
+    ///
+    /// A node also stops with this reason if another member runs a release before 0.8.0.
     #[error("{reason}")]
     TooOld {
         /// What the node found and where, and which release supports it.

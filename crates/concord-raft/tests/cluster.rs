@@ -23,6 +23,7 @@ mod membership;
 mod moved;
 mod network;
 mod newer_wire;
+mod old_peers;
 mod quotas;
 mod replicas;
 mod replication;

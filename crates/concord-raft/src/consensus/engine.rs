@@ -341,7 +341,7 @@ impl<M: Machine> Consensus<M> for Engine<M> {
     }
 
     fn next_deadline(&self) -> Option<Timestamp> {
-        // I28: expiry would raise the revision, by which release 0.6.0 ranks two clusters.
+        // I28: nothing expires in a cluster that has stopped for good, so that its data stays as it was.
         self.deadline.get().filter(|_| !self.lifecycle.is_held_for_good())
     }
 

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::consensus::message::admin::VersionsKnown;
-use crate::consensus::message::{self, Cause, Kind};
+use crate::consensus::message::{self, Kind};
 use crate::ports::{Lane, PeerAddress, Transport};
 use crate::stats::{Histogram, HistogramCounts};
 use crate::storage_error::StorageError;
@@ -219,18 +219,7 @@ pub(crate) async fn ask(
 
 /// Returns the version and release that an answer states, if any.
 fn known_by(answer: &Bytes) -> Option<VersionsKnown> {
-    match message::decode_answer::<VersionsKnown>(answer) {
-        Ok(Ok(known)) => Some(known),
-        // A node that rejects this kind of request as unknown is older than the request: it supports only the first
-        // version.
-        Ok(Err(refusal)) if refusal.cause == Cause::UnknownKind => Some(VersionsKnown {
-            machine: MachineVersion::BASE,
-            product: String::new(),
-            client_url: String::new(),
-            candidacy: None,
-        }),
-        Ok(Err(_)) | Err(_) => None,
-    }
+    message::decode_answer(answer).ok()?.ok()
 }
 
 #[cfg(test)]
@@ -260,27 +249,29 @@ mod tests {
         assert_eq!(known_by_all(own, &BTreeSet::new(), &answers), Some(own));
     }
 
-    /// A node that rejects the caller for another reason has not stated its version.
     #[test]
-    fn only_a_node_that_does_not_know_the_question_is_of_the_first_version() {
-        let refused = |reason: &str| {
-            let refusal = message::Refusal::for_good(reason);
-            known_by(&message::encode_answer::<VersionsKnown>(&Err(refusal)))
-        };
-        let old = refused("malformed message: unknown message kind at byte 2").unwrap();
-        assert_eq!(old.machine, MachineVersion::BASE);
-        assert_eq!(refused("two nodes have the id 1; give each its own"), None);
+    fn a_node_that_refuses_the_question_has_not_stated_its_version() {
+        let refusal = message::Refusal::for_good("two nodes have the id 1; give each its own");
+        let refused = message::encode_answer::<VersionsKnown>(&Err(refusal));
+        assert_eq!(known_by(&refused), None);
         let known = message::encode_answer(&Ok(knows(3)));
         assert_eq!(known_by(&known), Some(knows(3)));
     }
 
-    /// The release before this one sends no URL.
     #[test]
-    fn an_answer_without_a_url_states_the_version() {
-        let old = Bytes::from_static(b"\x01\x00\x03\x05\x00\x00\x001.2.3");
-        let known = known_by(&old).unwrap();
-        assert_eq!((known.machine.get(), known.product.as_str()), (3, "1.2.3"));
-        assert_eq!(known.client_url, "");
+    fn the_release_and_not_the_machine_version_makes_an_old_peer() {
+        for (product, is_old) in [
+            ("0.7.0", true),
+            ("0.8.0", false),
+            ("0.10.0", false),
+            ("1.2.3", false),
+        ] {
+            let known = VersionsKnown {
+                product: product.to_owned(),
+                ..knows(7)
+            };
+            assert_eq!(known.is_old_peer(), is_old, "{product}");
+        }
     }
 
     #[test]

@@ -78,8 +78,8 @@ fn check_departure(inputs: &Inputs, next: &NextStart) -> Result<(), BrokenRule> 
         NextStart::Enter { place, kept_upto, .. } => {
             check_chosen_log(inputs, &nodes(place))?;
             check(
-                kept_upto.map_or(!own.has_writes || own.last().is_none(), |kept| {
-                    own.last() <= Some(kept)
+                kept_upto.map_or(!own.has_writes || own.last.is_none(), |kept| {
+                    own.last <= Some(kept)
                 }),
                 "a node joins by itself only a cluster that has all of its writes",
             )?;
@@ -118,7 +118,7 @@ fn check_chosen_log(inputs: &Inputs, successor: &[&Profile]) -> Result<(), Broke
     let kept = beginning.choice.as_ref().map(|choice| choice.kept);
     let chosen = kept.filter(|kept| Some(*kept) == own.description.cluster_id && own.has_writes);
     check(
-        chosen.is_none_or(|chosen| own.last() <= inputs.inherited_log(beginning.cluster_id, chosen)),
+        chosen.is_none_or(|chosen| own.last <= inputs.inherited_log(beginning.cluster_id, chosen)),
         "no node of the chosen cluster gives up a log that is longer than its successor's",
     )
 }
@@ -131,7 +131,7 @@ fn check_withdrawal(own: &Profile, successor: &[&Profile]) -> Result<(), BrokenR
         "only a repeated choice replaces an attempt",
     )?;
     check(
-        own.is_held() && own.last().is_none_or(|last| last.index <= own.applied),
+        own.is_held && own.last.is_none_or(|last| last.index <= own.applied),
         "a node leaves an earlier attempt only when it knows all of its writes",
     )
 }

@@ -35,6 +35,7 @@ impl ChoicePlan {
         shown.clusters = self.comparison.summaries();
         shown.warnings = self.comparison.warnings();
         shown.warnings.extend(self.comparison.unfinished());
+        shown.warnings.extend(self.inputs.check_no_old_peer().err());
         shown
     }
 

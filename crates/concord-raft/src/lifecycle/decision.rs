@@ -6,7 +6,7 @@
 //!   other nodes ────┘
 //! ```
 //!
-//! This module is pure. `driver` collects the inputs, and acts on the decision. The table of decisions is in
+//! This module is pure. `driver` collects the inputs, and acts on the decision. The rules that users meet are in
 //! `docs/reference/life-cycle.md`. [`admission`] judges a peer, [`voters`] chooses the voters, and [`survivor`] chooses the
 //! log from which a cluster is recovered. [`comparison`] has the facts for the choice of an operator.
 
@@ -19,6 +19,7 @@ mod hold;
 mod inputs;
 mod joiner;
 mod member;
+mod old_peer;
 mod rank;
 pub(crate) mod reasons;
 pub(crate) mod survivor;
@@ -26,7 +27,7 @@ pub(crate) mod survivor;
 mod tests;
 pub(crate) mod voters;
 
-pub(crate) use self::inputs::{Answer, Founding, Inputs, Source};
+pub(crate) use self::inputs::{Answer, Founding, Inputs, NoProfile, Source};
 pub(crate) use self::joiner::only_cluster;
 pub(crate) use self::member::after_refusal;
 use crate::consensus::message::admin::Seat;
@@ -115,10 +116,17 @@ pub(crate) enum Cause {
     Refused(String),
     /// The server with the cluster record cannot keep two clusters apart.
     Unfenced(String),
+    /// Another member runs a release before 0.8.0.
+    OldPeer(String),
 }
 
 /// Decides what a node does next.
 pub(crate) fn decide(inputs: &Inputs) -> Decision {
+    old_peer::restrict(inputs, decide_by_profiles(inputs))
+}
+
+/// Decides as if the peers of releases before 0.8.0 were silent.
+fn decide_by_profiles(inputs: &Inputs) -> Decision {
     // A founder keeps its promise, also if it has got the setting since.
     if let Some(epoch) = inputs.epoch.as_ref().filter(|_| inputs.promise.is_none()) {
         return epoch::decide(inputs, epoch);

@@ -464,7 +464,7 @@ impl<M: Machine> Driver<M> {
     async fn tell_members(&self, addresses: Vec<String>, inputs: &Inputs) {
         let is_held = |address: &String| {
             let mut found = inputs.found();
-            found.any(|(answer, node)| answer.address == *address && node.is_held())
+            found.any(|(answer, node)| answer.address == *address && node.is_held)
         };
         let mut members = self.members.addresses();
         members.retain(|address| Some(address.as_str()) != self.formation.address() && !is_held(address));
@@ -490,6 +490,7 @@ impl<M: Machine> Driver<M> {
             }
             Cause::Refused(reason) => StopReason::Copied { reason },
             Cause::Unfenced(reason) => StopReason::Unfenced { reason },
+            Cause::OldPeer(reason) => StopReason::TooOld { reason },
         };
         self.engine.stop.set(reason);
     }

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::consensus::message::admin::Describe;
 use crate::consensus::message::profile::Profile;
-use crate::consensus::message::recovery::{Notice, RecoveryRequest, RecoveryStep};
+use crate::consensus::message::recovery::{RecoveryRequest, RecoveryStep};
 use crate::consensus::message::{self, Kind, Refusal};
 use crate::error::MembershipError;
 use crate::lifecycle::bootstrap::{CALL_TIMEOUT, Formation, Scope, Setback};
@@ -78,7 +78,7 @@ pub(super) fn refused(reason: String) -> MembershipError {
 impl RecoveryPlan {
     fn of(participants: Participants) -> Result<Self, MembershipError> {
         let (survivor, nodes) = (participants.survivor().map_err(refused)?, &participants.nodes);
-        let voters = survivor.details.voters.iter().flatten();
+        let voters = survivor.profile.voters.iter().flatten();
         let missing = voters
             .clone()
             .filter(|voter| !nodes.iter().any(|node| node.profile.is_of(voter)));
@@ -89,11 +89,11 @@ impl RecoveryPlan {
             node_id: node.profile.description.node.node_id,
             address: node.address.clone(),
             voter: voters.clone().any(|voter| node.profile.is_of(voter)),
-            last_term: Term::new(node.details.last.map_or(0, |last| last.term)),
-            last_index: LogIndex::new(node.details.last.map_or(0, |last| last.index)),
-            revision: Revision::new(node.details.revision),
+            last_term: Term::new(node.profile.last.map_or(0, |last| last.term)),
+            last_index: LogIndex::new(node.profile.last.map_or(0, |last| last.index)),
+            revision: Revision::new(node.profile.revision),
         };
-        let committed = nodes.iter().map(|node| node.details.committed).max();
+        let committed = nodes.iter().map(|node| node.profile.committed).max();
         let kept = described(survivor);
         Ok(Self {
             cluster_id: participants.cluster_id,
@@ -101,7 +101,7 @@ impl RecoveryPlan {
             nodes: nodes.iter().map(described).collect(),
             missing_voters: missing.into_iter().collect(),
             lost_entries: committed.unwrap_or(0).saturating_sub(kept.last_index.get()),
-            requires_tokens: survivor.details.requires_tokens,
+            requires_tokens: survivor.profile.requires_tokens,
             warnings: Vec::from_iter(participants.newer_log()),
             participants,
             confirmed: None,
@@ -144,15 +144,10 @@ pub(super) async fn survey_everyone<M: Machine>(formation: &Formation<M>, member
     let mut inputs = formation.survey(Scope::Everyone(addresses.clone())).await;
     // This node may have no membership, or an old one. A member may know another cluster, which then names its members.
     for _ in 0..2 {
-        let stated = inputs.found().filter_map(|(_, node)| node.details.as_ref());
-        let voters = stated.clone().flat_map(|details| details.voters.iter().flatten());
-        let others = stated
-            .flat_map(|details| &details.inventory)
-            .flat_map(|inventory| &inventory.others);
-        let learners = inputs
-            .found()
-            .filter_map(|(_, node)| node.choice_facts())
-            .flat_map(|facts| &facts.learners);
+        let stated = inputs.found().map(|(_, node)| node);
+        let voters = stated.clone().flat_map(|node| node.voters.iter().flatten());
+        let learners = stated.clone().flat_map(|node| &node.choice.learners);
+        let others = stated.flat_map(|node| &node.others);
         let named = voters
             .map(|voter| &voter.peer.address)
             .chain(learners)
@@ -271,11 +266,7 @@ impl<M: Machine> Attempt<'_, M> {
     }
 
     /// Sends a step to a node, which may be this one.
-    async fn send(&self, node: &Participant, mut step: RecoveryStep) -> Result<Profile, Setback> {
-        if let (RecoveryStep::RecordChoice(attempt), None) = (&step, node.profile.choice_facts()) {
-            let addresses = attempt.addresses.clone();
-            step = RecoveryStep::FreezeForChoice(Notice { addresses });
-        }
+    async fn send(&self, node: &Participant, step: RecoveryStep) -> Result<Profile, Setback> {
         let (formation, description) = (self.formation, &node.profile.description);
         let request = RecoveryRequest {
             cluster_id: description.cluster_id.unwrap_or_default(),
@@ -315,21 +306,13 @@ impl<M: Machine> Formation<M> {
         };
         let is_taken = match request.step {
             RecoveryStep::Freeze => {
-                let has_quorum = before.has_leader && before.states(|own| own.leads_in.is_some());
+                let has_quorum = before.has_leader && before.leads_in.is_some();
                 if has_quorum && !mutant!("recovery-ignores-the-quorum") {
                     return Err(Refusal::for_good(HAS_QUORUM));
                 }
                 let is_frozen = self.freeze(attempt, false);
                 self.await_accepted_entries().await;
                 is_frozen
-            }
-            RecoveryStep::FreezeForChoice(Notice { addresses }) => {
-                let unstated = ChoiceAttempt {
-                    id: attempt,
-                    addresses,
-                    ..ChoiceAttempt::default()
-                };
-                self.freeze_for_choice(unstated).await?
             }
             RecoveryStep::RecordChoice(stated) => self.freeze_for_choice(stated).await?,
             RecoveryStep::Cancel => {

@@ -129,8 +129,8 @@ impl<M: Machine> Server<M> {
             self.formation.seat(),
             bootstrap::ANSWER_TIMEOUT,
         );
-        let node = asked.await.map_err(Refusal::for_now)?;
-        if node.is_of(seat) && node.states(|node| node.cluster_name.as_deref() == Some(name)) {
+        let node = asked.await.map_err(|reason| Refusal::for_now(reason.to_string()))?;
+        if node.is_of(seat) && node.cluster_name.as_deref() == Some(name) {
             return Ok(());
         }
         Err(Refusal::for_now(reasons::other_name(address, &node, Some(name))))

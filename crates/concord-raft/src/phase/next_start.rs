@@ -71,7 +71,7 @@ pub(crate) struct ChoiceAttempt {
     pub(crate) id: u128,
     /// Whether most voters of the chosen cluster take part.
     pub(crate) has_majority: bool,
-    /// The chosen cluster, and then the others. Empty if release 0.7.0 runs the command.
+    /// The chosen cluster, and then the others. A stored attempt of release 0.7.0 names none.
     pub(crate) clusters: Vec<u128>,
     /// The unfinished attempts that it replaces, from the latest to the earliest.
     pub(crate) earlier: Vec<u128>,

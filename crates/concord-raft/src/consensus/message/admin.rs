@@ -100,11 +100,11 @@ pub(crate) struct Joined {
 pub(crate) struct VersionsKnown {
     /// The newest supported machine version.
     pub(crate) machine: MachineVersion,
-    /// The release, for information only.
+    /// The release, such as `0.10.0`.
     pub(crate) product: String,
     /// Where clients reach the node: see [`crate::Node::announce`]. Empty if the node has not announced it.
     pub(crate) client_url: String,
-    /// `None` in a question, and from a release before 0.4.0.
+    /// `None` in a question.
     pub(crate) candidacy: Option<Candidacy>,
 }
 
@@ -126,9 +126,9 @@ pub(crate) struct Candidacy {
     pub(crate) voters: Option<u8>,
     /// Empty if it names none.
     pub(crate) zone: String,
-    /// The leader that it hears, but cannot connect to. A release before 0.5.0 states none.
+    /// The leader that it hears, but cannot connect to.
     pub(crate) unreachable_leader: Option<NodeId>,
-    /// See [`StartRules::takeover_after`](crate::config::StartRules::takeover_after). A release before 0.5.0 states none.
+    /// See [`StartRules::takeover_after`](crate::config::StartRules::takeover_after).
     pub(crate) takeover_after: Option<std::time::Duration>,
 }
 
@@ -165,6 +165,14 @@ pub(crate) enum MembershipChange {
 /// The leader's answer to a [`MembershipChange`].
 pub(crate) type MembershipAnswer = Result<(), MembershipError>;
 
+impl VersionsKnown {
+    /// Returns whether the node runs a release before 0.8.0.
+    pub(crate) fn is_old_peer(&self) -> bool {
+        let mut numbers = self.product.split('.').map(str::parse::<u16>);
+        matches!((numbers.next(), numbers.next()), (Some(Ok(0)), Some(Ok(0..8))))
+    }
+}
+
 impl Body for VersionsKnown {
     fn write(&self, out: &mut Writer) {
         out.u8(self.machine.get());
@@ -179,7 +187,7 @@ impl Body for VersionsKnown {
         let machine = MachineVersion::new(reader.u8()?);
         let product = reader.text(limits::PRODUCT_BYTES_MAX)?;
         let client_url = if reader.end().is_ok() {
-            // A node of an earlier release does not send it.
+            // The first two fields suffice, so that every release can be recognized.
             String::new()
         } else {
             reader.text(limits::CLIENT_URL_BYTES_MAX)?
@@ -230,16 +238,10 @@ impl Body for Candidacy {
             capacity_bytes: reader.option(Reader::u64)?,
             voters: reader.option(Reader::u8)?,
             zone: reader.text(limits::ZONE_BYTES_MAX)?,
-            unreachable_leader: match reader.end() {
-                Ok(()) => None,
-                Err(_) => reader.option(read_node)?,
-            },
-            takeover_after: match reader.end() {
-                Ok(()) => None,
-                Err(_) => reader
-                    .option(Reader::u32)?
-                    .map(|ms| std::time::Duration::from_millis(ms.into())),
-            },
+            unreachable_leader: reader.option(read_node)?,
+            takeover_after: reader
+                .option(Reader::u32)?
+                .map(|ms| std::time::Duration::from_millis(ms.into())),
         })
     }
 }

@@ -31,12 +31,9 @@ pub(crate) enum RecoveryStep {
     Cancel,
     /// Become the only member of the recovered cluster.
     Recover,
-    /// Freeze, also with a quorum or during a hold, and watch the nodes of the chosen cluster at these addresses. A higher
-    /// attempt replaces a lower one. For and from release 0.7.0, which records nothing.
-    FreezeForChoice(Notice),
     /// Recover, and take the place of the other clusters too.
     Continue(Choice),
-    /// Freeze for a choice, and record the attempt.
+    /// Freeze for a choice, also with a quorum or during a hold, and record the attempt. A higher attempt replaces a lower one.
     RecordChoice(ChoiceAttempt),
 }
 
@@ -59,10 +56,6 @@ impl Body for RecoveryRequest {
             RecoveryStep::Freeze => out.u8(0),
             RecoveryStep::Cancel => out.u8(1),
             RecoveryStep::Recover => out.u8(2),
-            RecoveryStep::FreezeForChoice(chosen) => {
-                out.u8(3);
-                chosen.write(out);
-            }
             RecoveryStep::Continue(choice) => {
                 out.u8(4);
                 choice.write(out);
@@ -82,7 +75,7 @@ impl Body for RecoveryRequest {
                 0 => RecoveryStep::Freeze,
                 1 => RecoveryStep::Cancel,
                 2 => RecoveryStep::Recover,
-                3 => RecoveryStep::FreezeForChoice(Notice::read(reader)?),
+                // Step 3 was a freeze of release 0.7.0.
                 4 => RecoveryStep::Continue(Choice::read(reader)?),
                 5 => RecoveryStep::RecordChoice(ChoiceAttempt::read(reader)?),
                 _ => return Err(reader.error("unknown step of a recovery")),
@@ -111,30 +104,19 @@ mod tests {
         };
         let bytes = encode(Kind::Notice, &notice);
         assert_eq!(bytes, &b"\x01\x1b\x01\0\0\0\x03\0\0\0a:1"[..]);
-        assert_eq!(decode(&bytes), Ok(notice.clone()));
+        assert_eq!(decode(&bytes), Ok(notice));
         let choice = Choice {
             kept: 1,
             given_up: Vec::new(),
             issued: concord_core::ids::Revision::new(2),
         };
-        for (step, end) in [
-            (
-                RecoveryStep::FreezeForChoice(notice),
-                b"\x03\x01\0\0\0\x03\0\0\0a:1".to_vec(),
-            ),
-            (
-                RecoveryStep::Continue(choice),
-                [&[4, 1][..], &[0; 19], &[2], &[0; 7]].concat(),
-            ),
-        ] {
-            let request = RecoveryRequest {
-                cluster_id: 7,
-                attempt: 8,
-                step,
-            };
-            let bytes = encode(Kind::Recovery, &request);
-            assert_eq!(bytes.slice(34..), end);
-            assert_eq!(decode(&bytes), Ok(request));
-        }
+        let request = RecoveryRequest {
+            cluster_id: 7,
+            attempt: 8,
+            step: RecoveryStep::Continue(choice),
+        };
+        let bytes = encode(Kind::Recovery, &request);
+        assert_eq!(bytes.slice(34..), [&[4, 1][..], &[0; 19], &[2], &[0; 7]].concat());
+        assert_eq!(decode(&bytes), Ok(request));
     }
 }

@@ -84,7 +84,7 @@ impl Body for Refusal {
 mod tests {
     use super::*;
 
-    /// A peer of release 0.4.0 sends these texts, and searches ours for the same phrases.
+    /// A released peer sends these texts, and searches ours for the same phrases.
     #[test]
     fn the_refusals_of_released_nodes_have_their_causes() {
         for (reason, cause) in [

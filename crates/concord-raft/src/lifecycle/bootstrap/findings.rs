@@ -13,7 +13,7 @@ use super::{Formation, markers};
 use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::Describe;
 use crate::lifecycle::decision::comparison::Comparison;
-use crate::lifecycle::decision::{self, Answer, Inputs, Source, reasons, survivor};
+use crate::lifecycle::decision::{self, Answer, Inputs, NoProfile, Source, reasons, survivor};
 use crate::limits::CALLERS_MAX;
 use crate::phase::{Phase, State};
 use crate::ports::PeerIdentity;
@@ -63,8 +63,9 @@ impl<M: Machine> Formation<M> {
             // The chosen cluster will continue at one of these addresses.
             _ if inputs.awaits_choice && (answer.had_cluster || answer.source == Source::Caller) => true,
             Ok(profile) => inputs.shows_other_cluster(answer, profile),
+            Err(NoProfile::OldPeer { description, .. }) => inputs.shows_old_cluster(answer, description),
             // A node that serves does not depend on the other cluster.
-            Err(_) => answer.had_cluster && (own.is_none() || inputs.is_held),
+            Err(NoProfile::Silent(_)) => answer.had_cluster && (own.is_none() || inputs.is_held),
         };
         let (shown, rest): (Vec<&Answer>, Vec<&Answer>) = inputs.answers.iter().partition(has_cluster);
         let others = inputs.other_clusters();
@@ -82,7 +83,8 @@ impl<M: Machine> Formation<M> {
         let cluster_at = shown.iter().take(CALLERS_MAX).filter_map(|answer| {
             let id = match &answer.profile {
                 Ok(profile) => profile.description.cluster_id,
-                Err(_) => memory.cluster_at.get(&answer.address).copied(),
+                Err(NoProfile::OldPeer { description, .. }) => description.cluster_id,
+                Err(NoProfile::Silent(_)) => memory.cluster_at.get(&answer.address).copied(),
             };
             Some((answer.address.clone(), id.filter(|id| Some(*id) != own)?))
         });
@@ -110,15 +112,15 @@ impl<M: Machine> Formation<M> {
         };
         self.note_quorum(cluster_id.filter(|id| !inputs.has_quorum(*id)).map(|id| {
             let newest = survivor::newest(inputs.nodes_of(id));
-            let newest = newest.and_then(|(_, node)| Some((node.last()?, node.description.node.node_id)));
+            let newest = newest.and_then(|(_, node)| Some((node.last?, node.description.node.node_id)));
             let mut memory = self.memory.lock();
             memory.newest_log = memory.newest_log.max(newest);
             drop(memory);
             // Other nodes may have been without a quorum for longer than this one runs.
-            let known = inputs.nodes_of(id).filter_map(|(_, node)| node.details.as_ref());
+            let known = inputs.profiles_of(id);
             let silence = own.map(|_| self.engine.silence());
             known
-                .map(|details| details.without_quorum)
+                .map(|node| node.without_quorum)
                 .chain(silence)
                 .max()
                 .unwrap_or_default()

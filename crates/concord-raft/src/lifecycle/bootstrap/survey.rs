@@ -17,13 +17,13 @@ use super::{ANSWER_TIMEOUT, Formation, Setback};
 use crate::config::StartMode;
 use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::{Acquaintance, Describe, Seat};
-use crate::consensus::message::inventory::Inventory;
-use crate::consensus::message::profile::{Details, Findings, Profile};
+use crate::consensus::message::profile::{Profile, Surveyed};
 use crate::consensus::message::{self, Cause, Kind};
-use crate::lifecycle::decision::{Answer, Founding, Inputs, NextStart, Restart, Source};
+use crate::lifecycle::decision::{Answer, Founding, Inputs, NextStart, NoProfile, Restart, Source};
 use crate::limits::{ADDRESS_BYTES_MAX, MEMBERS_MAX, SUGGESTIONS_ASKED_MAX, VOTERS_MAX};
 use crate::phase::{Phase, Progress};
 use crate::ports::{Discovery, Suggestion, Transport};
+use crate::types::Membership;
 
 /// The most addresses of members that one survey asks.
 const MEMBERS_ASKED_MAX: usize = 64;
@@ -55,6 +55,13 @@ struct Plan {
     suggestions: Vec<Suggestion>,
     /// A seed whose answer may lack addresses.
     cut_seed: Option<String>,
+}
+
+/// What a node knows about the one that surveys it: see the fields of [`Profile`].
+struct Asker {
+    at_address: Option<Seat>,
+    votes: bool,
+    is_sought: bool,
 }
 
 /// Returns the seeds that form a cluster. All of them become voters. The list is sorted, so all nodes choose the same.
@@ -155,8 +162,9 @@ impl<M: Machine> Formation<M> {
         let has_log = promise.is_some() && engine.raft.is_initialized().await.unwrap_or(false);
         let replaced_by = self.marks.lock().replaced_by.clone();
         Inputs {
-            is_held: own.is_held(),
+            is_held: own.is_held,
             own,
+            machine_version: engine.cluster_version().version,
             has_log,
             promise,
             returns_to: self.returns_to(),
@@ -188,11 +196,9 @@ impl<M: Machine> Formation<M> {
         let has_writes = self.log_has_writes().await;
         let mut own = self.profile(&Describe { asker: self.seat() });
         own.has_writes |= has_writes;
-        if let Some((details, (revision, contents))) = own.details.as_mut().zip(before) {
-            details.revision = revision;
-            if let Some(inventory) = &mut details.inventory {
-                inventory.contents = contents;
-            }
+        if let Some((revision, contents)) = before {
+            own.revision = revision;
+            own.contents = contents;
         }
         own
     }
@@ -342,7 +348,7 @@ impl<M: Machine> Formation<M> {
         let ask = |(address, source, resolved): (String, Source, Result<(), String>)| async move {
             let profile = match resolved {
                 Ok(()) => ask_profile(&*self.transport, &address, self.seat(), limit).await,
-                Err(reason) => Err(reason),
+                Err(reason) => Err(NoProfile::Silent(reason)),
             };
             Answer {
                 profile: profile.and_then(|profile| check_suggested(&plan.suggestions, &address, profile)),
@@ -362,8 +368,71 @@ impl<M: Machine> Formation<M> {
 
     /// Answers a survey.
     pub(crate) fn profile(&self, asked: &Describe) -> Profile {
-        let (engine, asker) = (&self.engine, &asked.asker);
-        let membership = engine.membership();
+        let engine = &self.engine;
+        let description = self.describe(asked);
+        let is_for_member = description.acquaintance == Acquaintance::Member;
+        let asker = self.asker(&asked.asker);
+        let has_leader = self.has_leader();
+        let metrics = engine.metrics();
+        let latest = engine.views().load();
+        let committed = metrics.cluster_committed.max(metrics.local_committed);
+        let phase = engine.lifecycle.read(|state| state.phase.clone());
+        let requires_tokens = self.requires_tokens.get();
+        // The getters below take this lock too.
+        let marks = self.marks.lock();
+        let has_damaged = marks.damaged.is_some();
+        let hold = marks.hold;
+        let recovered_from = marks.recovered_from;
+        let recorded_beginning = marks.beginning.clone();
+        drop(marks);
+        let newest_log = self.memory.lock().newest_log;
+        Profile {
+            description,
+            at_address: asker.at_address,
+            asker_votes: asker.votes,
+            seeks_asker: asker.is_sought,
+            seeds: self.stated_seeds(),
+            cluster_name: self.rules.cluster_name.clone(),
+            founders: self.founder_count().unwrap_or(0),
+            token: self.rules.token,
+            promised: self.promises.held().map(|promise| promise.cluster_id),
+            has_seen_cluster: phase.is_outside() && self.seen_cluster().is_some(),
+            is_returning: self.returns_to().is_some(),
+            has_damaged,
+            has_served: engine.lifecycle.read(|state| state.has_served),
+            members: engine.membership().nodes().count(),
+            voters: voters_of(metrics.membership_config.membership()),
+            term: metrics.current_term,
+            has_leader,
+            leads_in: engine.quorum_silence(&metrics).map(|_| metrics.current_term),
+            without_quorum: self.without_quorum(),
+            last: engine.log.last(),
+            committed: committed.map_or(0, |id| id.index),
+            applied: latest.applied.get(),
+            revision: M::revision_of(&latest.view).get(),
+            has_writes: self.state_has_writes(),
+            contents: self.contents_of(&latest.view),
+            requires_tokens: requires_tokens.is_some_and(|requires| requires(&latest.view)),
+            others: self.stated_others(),
+            is_held: is_held(&phase),
+            yields_to: yields_to(&phase),
+            hold,
+            choice: self.choice_facts(&latest.view, is_for_member),
+            is_recovering: is_recovering(&phase),
+            newest_log,
+            recovered_from,
+            recorded_beginning,
+            claim: self.epochs.own_claim,
+            record: self.epochs.stated_record(),
+            lease_left: engine
+                .lifecycle
+                .lease()
+                .map_or(Duration::ZERO, |lease| lease.left()),
+        }
+    }
+
+    fn asker(&self, asker: &Seat) -> Asker {
+        let membership = self.engine.membership();
         let is_voter = |id: u64| membership.voter_ids().any(|voter| voter == id);
         let at_address = membership.nodes().filter(|(_, peer)| {
             !peer.address.is_empty()
@@ -372,32 +441,19 @@ impl<M: Machine> Formation<M> {
         });
         let at_address = at_address.max_by_key(|(id, _)| is_voter(**id));
         let same_id = membership.nodes().find(|(id, _)| **id == asker.node_id.get());
-        let seeks_asker = match &*self.mode.read() {
+        let is_sought = match &*self.mode.read() {
             Some(StartMode::Seeds(seeds)) => self.resolves(seeds) || seeds.contains(&asker.peer.address),
             Some(StartMode::Join(member)) => *member == asker.peer.address,
             Some(StartMode::Discover(_)) => true,
             Some(StartMode::Alone) | None => false,
         };
-        let description = self.describe(asked);
-        let is_for_member = description.acquaintance == Acquaintance::Member;
-        Profile {
-            description,
+        Asker {
             at_address: at_address.map(|(id, peer)| Seat {
                 node_id: NodeId::new(*id),
                 peer: peer.clone(),
             }),
-            asker_votes: same_id.or(at_address).is_some_and(|(id, _)| is_voter(*id)),
-            seeks_asker,
-            members: membership.nodes().count(),
-            has_leader: self.has_leader(),
-            applied: engine.views().load().applied.get(),
-            has_writes: self.state_has_writes(),
-            has_served: engine.lifecycle.read(|state| state.has_served),
-            is_returning: self.returns_to().is_some(),
-            founders: self.founder_count().unwrap_or(0),
-            promised: self.promises.held().map(|promise| promise.cluster_id),
-            token: self.rules.token,
-            details: Some(self.details(is_for_member)),
+            votes: same_id.or(at_address).is_some_and(|(id, _)| is_voter(*id)),
+            is_sought,
         }
     }
 
@@ -414,76 +470,34 @@ impl<M: Machine> Formation<M> {
         has_heard && engine.leadership().borrow().leader.is_some()
     }
 
-    fn details(&self, is_for_member: bool) -> Details {
-        let (engine, metrics) = (&self.engine, self.engine.metrics());
-        let (latest, members) = (engine.views().load(), metrics.membership_config.membership());
-        let seat = |id: &u64| {
-            let (node_id, peer) = (NodeId::new(*id), members.get_node(id)?.clone());
-            Some(Seat { node_id, peer })
-        };
-        let voters = members
-            .get_joint_config()
-            .iter()
-            .filter(|voters| !voters.is_empty());
+    fn stated_seeds(&self) -> Vec<String> {
         let mut seeds = match &*self.mode.read() {
             Some(StartMode::Seeds(seeds)) => seeds.clone(),
             Some(StartMode::Alone | StartMode::Join(_) | StartMode::Discover(_)) | None => Vec::new(),
         };
         seeds.retain(|seed| seed.len() <= ADDRESS_BYTES_MAX);
-        let phase = engine.lifecycle.read(|state| state.phase.clone());
-        let has_seen_cluster = phase.is_outside() && self.seen_cluster().is_some();
-        let recovered_from = self.marks.lock().recovered_from;
-        let newest_log = self.memory.lock().newest_log;
-        Details {
-            seeds,
-            cluster_name: self.rules.cluster_name.clone(),
-            has_seen_cluster,
-            is_held: is_held(&phase),
-            is_recovering: is_recovering(&phase),
-            requires_tokens: self
-                .requires_tokens
-                .get()
-                .is_some_and(|requires| requires(&latest.view)),
-            leads_in: engine.quorum_silence(&metrics).map(|_| metrics.current_term),
-            term: metrics.current_term,
-            last: engine.log.last(),
-            committed: metrics
-                .cluster_committed
-                .max(metrics.local_committed)
-                .map_or(0, |id| id.index),
-            revision: M::revision_of(&latest.view).get(),
-            voters: voters
-                .map(|voters| voters.iter().filter_map(seat).collect())
-                .collect(),
-            without_quorum: self.without_quorum(),
-            recovered_from,
-            lease_left: engine
-                .lifecycle
-                .lease()
-                .map_or(Duration::ZERO, |lease| lease.left()),
-            findings: Some(Findings {
-                yields_to: yields_to(&phase),
-                newest_log,
-                claim: self.epochs.own_claim,
-                record: self.epochs.stated_record(),
-            }),
-            inventory: Some(self.inventory(&latest.view)),
-            choice: Some(self.choice_facts(&latest.view, is_for_member)),
-        }
+        seeds
     }
 
-    fn inventory(&self, view: &M::View) -> Inventory {
+    fn stated_others(&self) -> Vec<(u128, String)> {
         let others = self.other_clusters().into_iter();
         let others = others.filter(|other| other.address.len() <= ADDRESS_BYTES_MAX);
-        let (contents, marks) = (self.contents_of(view), self.marks.lock());
-        Inventory {
-            contents,
-            beginning: marks.beginning.clone(),
-            hold: marks.hold,
-            others: others.map(|other| (other.cluster_id, other.address)).collect(),
-            has_damaged: marks.damaged.is_some(),
-        }
+        others.map(|other| (other.cluster_id, other.address)).collect()
     }
+}
+
+/// Returns the voters of a membership: two sets during a change.
+fn voters_of(members: &Membership) -> Vec<Vec<Seat>> {
+    let seat = |id: &u64| {
+        Some(Seat {
+            node_id: NodeId::new(*id),
+            peer: members.get_node(id)?.clone(),
+        })
+    };
+    let sets = members.get_joint_config().iter();
+    let sets = sets.filter(|voters| !voters.is_empty());
+    sets.map(|voters| voters.iter().filter_map(seat).collect())
+        .collect()
 }
 
 const fn is_recovering(phase: &Phase) -> bool {
@@ -525,23 +539,34 @@ pub(crate) async fn ask_profile(
     address: &str,
     asker: Seat,
     limit: Duration,
-) -> Result<Profile, String> {
+) -> Result<Profile, NoProfile> {
     let question = Describe { asker };
+    let old_peer = |description| NoProfile::OldPeer {
+        address: address.to_owned(),
+        description,
+    };
     let asking = async {
         match super::ask(transport, address, None, message::encode(Kind::Survey, &question)).await {
+            Ok(Surveyed::Current(profile)) => Ok(*profile),
+            Ok(Surveyed::Old(description)) => Err(old_peer(description)),
+            // A peer that does not know surveys must not pass for a silent one. Every release describes itself.
             Err(Setback::Refused(refusal)) if refusal.cause == Cause::UnknownKind => {
-                let found = super::describe(transport, address, question.asker.clone()).await?;
-                Ok(Profile::assumed(found, &question.asker))
+                let described = super::describe(transport, address, question.asker.clone()).await;
+                Err(described.map(Box::new).map_or_else(NoProfile::Silent, old_peer))
             }
-            answer => answer.map_err(Setback::into_reason),
+            Err(setback) => Err(NoProfile::Silent(setback.into_reason())),
         }
     };
     let answer = timeout(limit, asking).await;
-    answer.unwrap_or_else(|_| Err(format!("peer {address} does not answer")))
+    answer.unwrap_or_else(|_| Err(NoProfile::Silent(format!("peer {address} does not answer"))))
 }
 
 /// Rejects the answer of a node that does not belong to the cluster for which discovery has suggested it.
-fn check_suggested(suggestions: &[Suggestion], address: &str, profile: Profile) -> Result<Profile, String> {
+fn check_suggested(
+    suggestions: &[Suggestion],
+    address: &str,
+    profile: Profile,
+) -> Result<Profile, NoProfile> {
     let here = suggestions.iter().filter(|member| member.address == address);
     let clusters: Vec<u128> = here.map(|member| member.cluster_id).collect();
     match clusters.first() {
@@ -551,9 +576,9 @@ fn check_suggested(suggestions: &[Suggestion], address: &str, profile: Profile) 
                 .cluster_id
                 .is_none_or(|id| !clusters.contains(&id)) =>
         {
-            Err(format!(
+            Err(NoProfile::Silent(format!(
                 "{address} was suggested as a member of cluster {suggested:032x}, but does not belong to it"
-            ))
+            )))
         }
         Some(_) | None => Ok(profile),
     }

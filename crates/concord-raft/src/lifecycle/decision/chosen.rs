@@ -39,7 +39,7 @@ impl Inputs {
             .find_map(|(_, node)| node.beginning()?.choice.as_ref())
     }
 
-    /// Returns the attempt that has made a cluster. Release 0.7.0 records none.
+    /// Returns the attempt that has made a cluster. A choice from release 0.7.0 has none on record.
     pub(crate) fn finished_choice(&self, cluster_id: u128) -> Option<&FinishedChoice> {
         self.nodes_of(cluster_id)
             .find_map(|(_, node)| node.finished_choice())
@@ -47,13 +47,12 @@ impl Inputs {
 
     /// Returns whether the cluster that a choice has made has changed keys, tokens or other definitions since.
     fn has_own_writes(&self, cluster_id: u128) -> bool {
-        let nodes = self.nodes_of(cluster_id).map(|(_, node)| node);
+        let nodes = self.profiles_of(cluster_id);
         let began_with = self
             .finished_choice(cluster_id)
             .map(|finished| finished.definitions);
         let has_changed = |node: &Profile| {
-            let now = node.choice_facts().map(|facts| facts.definitions);
-            node.has_writes && now.zip(began_with).is_some_and(|(now, before)| now != before)
+            node.has_writes && began_with.is_some_and(|before| node.choice.definitions != before)
         };
         nodes.clone().any(has_changed) || has_own_writes(nodes)
     }
@@ -85,7 +84,7 @@ impl Inputs {
     /// Returns up to where a cluster has the log of the one from which it was recovered, if a node that answers knows that.
     pub(crate) fn inherited_log(&self, successor: u128, former: u128) -> Option<LogPosition> {
         let mut nodes = self.nodes_of(successor);
-        let recovered = nodes.find_map(|(_, node)| node.details.as_ref()?.recovered_from);
+        let recovered = nodes.find_map(|(_, node)| node.recovered_from);
         let chosen = || {
             let is_kept = self.choice_of(successor)?.kept == former;
             Some(self.finished_choice(successor).filter(|_| is_kept)?.last)
@@ -101,7 +100,7 @@ impl Inputs {
             None | Some(Fate::GivenUp) => false,
             Some(Fate::Kept) => self
                 .inherited_log(successor, ended)
-                .is_some_and(|inherited| node.last() > Some(inherited)),
+                .is_some_and(|inherited| node.last > Some(inherited)),
             Some(Fate::EarlierAttempt { is_kept }) => {
                 let attempts = self.finished_choice(successor).zip(self.finished_choice(ended));
                 // I5: the newest log of a majority has every acknowledged write. Further entries were never committed.

@@ -1,7 +1,7 @@
 //! The decisions of a node whose cluster has a record in the archive location (I27).
 //!
 //! The record says which log is the cluster. For nodes with that log, and for new nodes that find one of them, the other
-//! rules apply. The table is in `docs/reference/life-cycle.md`.
+//! rules apply. The rules that users meet are in `docs/reference/life-cycle.md`.
 
 #[cfg(test)]
 mod tests;
@@ -83,12 +83,8 @@ pub(crate) enum EpochStep {
     Touch(Box<ClusterRecord>),
 }
 
-fn claim_of(node: &Profile) -> Option<u128> {
-    node.findings()?.claim
-}
-
 fn is_named(record: &ClusterRecord, node: &Profile) -> bool {
-    record.names(node.description.cluster_id, node.last(), claim_of(node))
+    record.names(node.description.cluster_id, node.last, node.claim)
 }
 
 /// Returns the inputs without the answers of some members of clusters.
@@ -156,8 +152,7 @@ pub(super) fn decide(inputs: &Inputs, epoch: &EpochInputs) -> Decision {
                 epoch,
                 record,
                 unchanged_for: *unchanged_for,
-                has_continued: logs
-                    .any(|(_, node)| is_named(record, node) && record.ends_before(node.last())),
+                has_continued: logs.any(|(_, node)| is_named(record, node) && record.ends_before(node.last)),
             };
             match found.other_deployment() {
                 Some(reason) => wait(inputs, reason, false),
@@ -171,13 +166,13 @@ pub(super) fn decide(inputs: &Inputs, epoch: &EpochInputs) -> Decision {
 /// A running cluster does not need the location. A new epoch does.
 fn without_record(inputs: &Inputs, epoch: &EpochInputs, reason: &str) -> Decision {
     let reason = format!("this node cannot use the cluster record: {reason}");
-    let serves = |node: &Profile| !node.is_held();
+    let serves = |node: &Profile| !node.is_held;
     let Some(own_id) = inputs.own.description.cluster_id else {
         return joiner::decide(&only(inputs, serves)).unwrap_or(Decision::Wait(reason));
     };
-    let own_epoch = inputs.own.last().map(log_epoch);
+    let own_epoch = inputs.own.last.map(log_epoch);
     let order = |node: &Profile| {
-        let epochs = node.last().map(log_epoch).zip(own_epoch);
+        let epochs = node.last.map(log_epoch).zip(own_epoch);
         let epochs = epochs.filter(|_| node.description.cluster_id == Some(own_id));
         epochs.map_or(std::cmp::Ordering::Equal, |(theirs, own)| theirs.cmp(&own))
     };
@@ -273,7 +268,7 @@ impl Found<'_> {
         let (record, epoch) = (self.record, self.epoch);
         let mut stated = named
             .nodes_of(record.cluster_id)
-            .filter_map(|(address, node)| Some((address, node.findings()?.record?)));
+            .filter_map(|(address, node)| Some((address, node.record?)));
         let (address, _) = stated.clone().min()?;
         if record.number == 0 || self.has_continued || !named.has_quorum(record.cluster_id) {
             return None;
@@ -317,7 +312,7 @@ impl Found<'_> {
             .end
             .is_some_and(|end| end.store_id == inputs.seat().peer.store_id);
         // I28: a claim has not served yet, so a newer log also takes the record back from it.
-        if record.ends_before(inputs.own.last())
+        if record.ends_before(inputs.own.last)
             || (record.claim.is_none() && (has_closed || (record.state == State::Open && awaits.is_some())))
         {
             // This write also keeps a delayed one from closing the record.
@@ -332,7 +327,7 @@ impl Found<'_> {
     /// I28: returns why this directory, which the record does not name, may have writes that nobody has given up.
     fn unknown_writes(&self, own_id: u128) -> Option<String> {
         let (record, epoch) = (self.record, self.epoch);
-        let epochs = self.inputs.own.last().map(log_epoch).zip(record.log_epoch);
+        let epochs = self.inputs.own.last.map(log_epoch).zip(record.log_epoch);
         let has_served = !matches!(epoch.awaits, Some(Awaited::Claim(_)));
         let cause = if own_id != record.cluster_id
             && !Lineage::of(own_id).is_related_to(Lineage::of(record.cluster_id))
@@ -363,7 +358,7 @@ impl Found<'_> {
         let (inputs, record) = (self.inputs, self.record);
         let (own_id, last) = (
             inputs.own.description.cluster_id.unwrap_or_default(),
-            inputs.own.last(),
+            inputs.own.last,
         );
         if let Some(reason) = self.unknown_writes(own_id).filter(|_| inputs.own.has_writes) {
             return wait(inputs, reason, false);

@@ -39,7 +39,7 @@ pub(super) fn unrecorded_cluster(inputs: &Inputs) -> Option<&str> {
     let mut found = inputs.found();
     let (answer, _) = found.find(|(answer, node)| {
         inputs.shows_other_cluster(answer, node)
-            && inputs.is_under_own_name(answer, node)
+            && inputs.is_under_own_name(node)
             && node.description.cluster_id != inputs.own.promised
     })?;
     Some(&answer.address)
@@ -59,9 +59,7 @@ pub(super) fn check_all_new(inputs: &Inputs) -> Result<(), Decision> {
     let is_planted =
         matches!(inputs.founding, Founding::Counted(_)) && mutant!("silent-seed-counts-as-empty");
     let tokens_differ = |other: &Profile| other.token.zip(inputs.own.token).is_some_and(|(a, b)| a != b);
-    let has_seen_cluster = |other: &Profile| other.states(|details| details.has_seen_cluster);
-    let has_other_name =
-        |other: &Profile| other.states(|theirs| theirs.cluster_name.as_deref() != inputs.cluster_name());
+    let has_other_name = |other: &Profile| other.cluster_name.as_deref() != inputs.cluster_name();
     let reason = if inputs.rules.forms_no_cluster {
         let reason = reasons::no_member(inputs, reasons::NEW_CLUSTER_FORBIDDEN);
         // Without an address, no cluster can call this node.
@@ -85,7 +83,7 @@ pub(super) fn check_all_new(inputs: &Inputs) -> Result<(), Decision> {
         reasons::returning(address, other)
     } else if let Some((address, other)) = seeds(inputs).find(|(_, profile)| has_other_name(profile)) {
         reasons::other_name(address, other, inputs.cluster_name())
-    } else if let Some((address, _)) = seeds(inputs).find(|(_, profile)| has_seen_cluster(profile)) {
+    } else if let Some((address, _)) = seeds(inputs).find(|(_, profile)| profile.has_seen_cluster) {
         reasons::seen_cluster(address, "an address of its seeds")
     } else if let Some((address, _)) = seeds(inputs).find(|(_, profile)| tokens_differ(profile)) {
         format!("{address} has another --initial-cluster-token: give all first members the same one")

@@ -22,80 +22,132 @@ pub(super) fn decide(
     others: &[Cluster<'_>],
 ) -> Option<Hold> {
     let own_id = inputs.own.description.cluster_id?;
-    let recorded = inputs.hold_of(own_id);
-    let yields_to = inputs.own.findings().and_then(|found| found.yields_to);
-    let awaited = recorded.map(|recorded| recorded.other).or(yields_to);
-    let awaited = others.iter().find(|other| Some(other.id) == awaited);
-    if let Some(other) = outranking.or(awaited.filter(|_| recorded.is_some())) {
+    if let Some(other) = outranking {
         return Some(beside(inputs, own_id, other));
     }
-    // A quorum that has yielded also keeps the silent nodes of its cluster from serving.
-    let has_ended = awaited.is_some_and(|other| {
-        inputs.hold_of(other.id).is_some() || (inputs.has_quorum(other.id) && inputs.has_yielded(other.id))
-    });
-    let (reason, other) = match (&inputs.replaced_by, recorded, inputs.silent_cluster()) {
-        (Some(successor), ..) => (reasons::replaced(&inputs.rules, successor), None),
-        (None, Some(recorded), _) => (reasons::recorded_hold(&inputs.rules, recorded.other), None),
-        (None, None, Some(address)) if inputs.is_held && !has_ended => {
-            (reasons::silent_cluster(&inputs.rules, address), yields_to)
-        }
-        (None, None, _) => return None,
-    };
+    let find = |id: u128| others.iter().find(|other| other.id == id);
+    let recorded = inputs.hold_of(own_id);
+    // A recorded hold lasts whatever the ranks are now, because the other cluster may have acknowledged writes since.
+    if let Some(other) = recorded.and_then(|recorded| find(recorded.other)) {
+        return Some(beside(inputs, own_id, other));
+    }
+    // A member that has recorded a successor or a hold serves no client, also while the other cluster is silent.
+    if let Some(successor) = &inputs.replaced_by {
+        return Some(lasting(reasons::replaced(&inputs.rules, successor), recorded));
+    }
+    if let Some(hold) = recorded {
+        return Some(lasting(
+            reasons::recorded_hold(&inputs.rules, hold.other),
+            recorded,
+        ));
+    }
+    if !inputs.is_held {
+        return None;
+    }
+    // The hold ends if the other cluster has stopped too, because this one has the higher rank now.
+    let awaited = inputs.own.yields_to;
+    if awaited
+        .and_then(find)
+        .is_some_and(|other| has_stopped_too(inputs, other.id))
+    {
+        return None;
+    }
+    // The hold continues while a node of the other cluster is silent, because that node may still serve.
+    let address = inputs.silent_cluster()?;
     Some(Hold {
-        reason,
-        other,
+        reason: reasons::silent_cluster(&inputs.rules, address),
+        other: awaited,
         addresses: Vec::new(),
         replaced_by: None,
-        recorded,
+        recorded: None,
     })
 }
 
+/// Returns a hold that only an operator ends, for a cluster that does not answer.
+const fn lasting(reason: String, recorded: Option<RecordedHold>) -> Hold {
+    Hold {
+        reason,
+        other: None,
+        addresses: Vec::new(),
+        replaced_by: None,
+        recorded,
+    }
+}
+
+/// Returns whether no node of the other cluster can serve. A quorum that has yielded also keeps its silent nodes from serving.
+fn has_stopped_too(inputs: &Inputs, other: u128) -> bool {
+    inputs.hold_of(other).is_some() || (inputs.has_quorum(other) && inputs.has_yielded(other))
+}
+
+/// Returns the hold for a cluster that answers.
 fn beside(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> Hold {
-    let is_chosen = inputs.is_chosen_over(other.id, own_id);
-    let is_successor = cluster_id::replaces(other.id, own_id);
-    let is_replaced = is_chosen || (is_successor && Lineage::of(other.id).origin == Origin::RecoveredOnline);
-    let recorded = inputs.hold_of(own_id).or_else(|| {
-        (!is_replaced && is_certain(inputs, own_id, other.id)).then(|| RecordedHold {
+    let is_replaced = is_replaced_for_good(inputs, own_id, other.id);
+    let mut recorded = inputs.hold_of(own_id);
+    // A replaced cluster records no hold, because it records its successor.
+    if recorded.is_none() && !is_replaced && is_certain(inputs, own_id, other.id) {
+        recorded = Some(RecordedHold {
             other: other.id,
             revision: inputs.revision_of(other.id),
-        })
-    });
+        });
+    }
     let lasts = is_replaced || recorded.is_some() || inputs.replaced_by.is_some();
+    let members = other.through.iter();
     Hold {
-        reason: match is_successor {
-            _ if inputs.has_more_than(&inputs.own, other.id) => reasons::has_more_than(other.id),
-            _ if is_chosen => reasons::given_up(other.id),
-            true => reasons::replaced(&inputs.rules, &format!("{:032x}", other.id)),
-            false => reasons::second_cluster(inputs, other),
-        },
+        reason: reason(inputs, own_id, other),
         other: (!lasts).then_some(other.id),
-        addresses: other
-            .through
-            .iter()
-            .map(|member| member.address.clone())
-            .collect(),
+        addresses: members.map(|member| member.address.clone()).collect(),
         replaced_by: is_replaced.then_some(other.id),
         recorded,
     }
+}
+
+/// Returns whether a choice, or a recovery on running nodes, has put the other cluster in the place of this one.
+fn is_replaced_for_good(inputs: &Inputs, own_id: u128, other: u128) -> bool {
+    if inputs.is_chosen_over(other, own_id) {
+        return true;
+    }
+    // The recovery of a stopped node does not count, because it may have made a copy for a test.
+    cluster_id::replaces(other, own_id) && Lineage::of(other).origin == Origin::RecoveredOnline
+}
+
+/// Returns what an operator is told about a hold for a cluster that answers.
+fn reason(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> String {
+    if inputs.has_more_than(&inputs.own, other.id) {
+        return reasons::has_more_than(other.id);
+    }
+    if inputs.is_chosen_over(other.id, own_id) {
+        return reasons::given_up(other.id);
+    }
+    if cluster_id::replaces(other.id, own_id) {
+        return reasons::replaced(&inputs.rules, &format!("{:032x}", other.id));
+    }
+    reasons::second_cluster(inputs, other)
 }
 
 /// I28: returns whether this cluster has writes and has stopped, and the other one continues.
 ///
 /// The facts of this cluster then stand still, and those of the other can only rise. So the other never records a hold too.
 fn is_certain(inputs: &Inputs, own_id: u128, other: u128) -> bool {
-    let mut ours = inputs.nodes_of(own_id).map(|(_, node)| node);
-    let last = ours.clone().filter_map(|node| node.last()).max();
-    let has_stopped = ours.clone().all(|node| node.is_held())
-        && ours.clone().any(|node| node.has_leader)
-        && ours
-            .clone()
-            .any(|node| last.is_none_or(|last| node.applied >= last.index));
-    let continues = inputs.serves(other) && inputs.nodes_of(other).all(|(_, node)| !node.is_held());
-    // A member of release 0.6.0 may serve again, and the other cluster would then stop for it. A cluster record has its own rules.
-    let may_record = ours.clone().all(|node| node.inventory().is_some()) && !inputs.rules.from_archive;
-    has_stopped
-        && continues
-        && may_record
-        && ours.any(|node| node.has_writes)
-        && !mutant!("hold-is-not-recorded")
+    // A node with a cluster record records no hold, because that record says which log serves.
+    if inputs.rules.from_archive {
+        return false;
+    }
+    // An empty cluster records none, because it joins the other one by itself.
+    if !inputs.profiles_of(own_id).any(|node| node.has_writes) {
+        return false;
+    }
+    let continues = inputs.serves(other) && inputs.profiles_of(other).all(|node| !node.is_held);
+    continues && stands_still(inputs, own_id) && !mutant!("hold-is-not-recorded")
+}
+
+/// Returns whether the rank of this cluster can no longer rise: its nodes have stopped, and one has applied all their entries.
+fn stands_still(inputs: &Inputs, own_id: u128) -> bool {
+    let mut nodes = inputs.profiles_of(own_id);
+    // Without a leader, a silent member may have later writes.
+    if !inputs.has_yielded(own_id) || !nodes.clone().any(|node| node.has_leader) {
+        return false;
+    }
+    let last = nodes.clone().filter_map(|node| node.last).max();
+    let last_index = last.map_or(0, |last| last.index);
+    nodes.any(|node| node.applied >= last_index)
 }

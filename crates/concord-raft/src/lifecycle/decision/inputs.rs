@@ -1,4 +1,4 @@
-//! The inputs of the life cycle.
+//! The inputs of the life cycle, and the facts about clusters that follow from them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,13 +7,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use concord_core::clusters::Contents;
-use concord_core::ids::{NodeId, Revision};
+use concord_core::ids::Revision;
+use concord_core::version::MachineVersion;
 
+use super::reasons;
 use crate::cluster_id::{Lineage, Origin};
 use crate::config::StartRules;
-use crate::consensus::message::admin::{PromiseRequest, Seat};
+use crate::consensus::message::admin::{Description, PromiseRequest, Seat};
 use crate::consensus::message::inventory::RecordedHold;
-use crate::consensus::message::profile::{Details, Profile};
+use crate::consensus::message::profile::Profile;
 use crate::mutants::mutant;
 use crate::ports::PeerAddress;
 use crate::status::OtherCluster;
@@ -23,6 +25,8 @@ use crate::status::OtherCluster;
 pub(crate) struct Inputs {
     /// This node, as it describes itself to others.
     pub(crate) own: Profile,
+    /// The machine version of its state.
+    pub(crate) machine_version: MachineVersion,
     /// The promise that it held before it asked the other nodes.
     pub(crate) promise: Option<PromiseRequest>,
     /// The only cluster that it may enter, after it has lost its data.
@@ -96,8 +100,21 @@ pub(crate) struct Answer {
     pub(crate) source: Source,
     /// Whether its previous answer has shown a cluster that this node belongs in.
     pub(crate) had_cluster: bool,
-    /// The node there, or why it has not answered.
-    pub(crate) profile: Result<Profile, String>,
+    pub(crate) profile: Result<Profile, NoProfile>,
+}
+
+/// Why an address has given no profile.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum NoProfile {
+    /// No node has answered there, for this reason.
+    #[error("{0}")]
+    Silent(String),
+    /// The node there runs a release before 0.8.0.
+    #[error("{}", reasons::old_peer(.address))]
+    OldPeer {
+        address: String,
+        description: Box<Description>,
+    },
 }
 
 /// A cluster, as the best informed of its answering members describes it.
@@ -121,7 +138,7 @@ impl Cluster<'_> {
 
     /// Returns what an operator is shown of it.
     pub(crate) fn status(&self, inputs: &Inputs) -> OtherCluster {
-        let contents = contents_of(inputs.nodes_of(self.id).map(|(_, node)| node));
+        let contents = contents_of(inputs.profiles_of(self.id));
         OtherCluster {
             cluster_id: self.id,
             address: self.lowest_address().to_owned(),
@@ -133,15 +150,17 @@ impl Cluster<'_> {
     }
 }
 
-/// Returns the contents of the latest state among nodes of one cluster. `None`: they all have a release before 0.7.0.
+/// Returns the contents of the latest state among nodes of one cluster. `None`: there is no node.
 pub(super) fn contents_of<'a>(nodes: impl Iterator<Item = &'a Profile> + Clone) -> Option<Contents> {
-    let stated = nodes.filter_map(|node| Some((node, node.inventory()?.contents)));
-    let (_, mut latest) = stated
+    let newest = nodes
         .clone()
-        .max_by_key(|(node, contents)| (contents.written, node.applied))?;
-    // A node that has joined after a compaction takes an expiry for a write. One that has applied it knows better.
-    let informed = stated.filter(|(node, _)| node.states(|details| details.revision >= latest.written.get()));
-    if let Some((_, known)) = informed.min_by_key(|(_, known)| (known.written, known.written_at.is_none())) {
+        .max_by_key(|node| (node.contents.written, node.applied))?;
+    let mut latest = newest.contents;
+    // A node that has joined after a compaction takes an expiry for a write. So of the nodes that have applied that revision,
+    // the one with the earliest last write is right.
+    let informed = nodes.filter(|node| node.revision >= newest.contents.written.get());
+    let stated = informed.map(|node| node.contents);
+    if let Some(known) = stated.min_by_key(|known| (known.written, known.written_at.is_none())) {
         latest.written = known.written;
         latest.written_at = known.written_at;
     }
@@ -149,12 +168,16 @@ pub(super) fn contents_of<'a>(nodes: impl Iterator<Item = &'a Profile> + Clone) 
 }
 
 /// I28: returns whether clients may have written to the cluster of these nodes since its restore or recovery.
-pub(super) fn has_own_writes<'a>(mut nodes: impl Iterator<Item = &'a Profile> + Clone) -> bool {
-    let beginning = nodes.clone().find_map(Profile::beginning);
-    let is_inherited = beginning
-        .zip(contents_of(nodes.clone()))
-        .is_some_and(|(beginning, contents)| contents.written <= beginning.revision);
-    nodes.any(|node| node.has_writes) && (!is_inherited || mutant!("inherited-writes-count"))
+pub(super) fn has_own_writes<'a>(nodes: impl Iterator<Item = &'a Profile> + Clone) -> bool {
+    if !nodes.clone().any(|node| node.has_writes) {
+        return false;
+    }
+    // Without a recorded beginning all writes count as its own, because nothing shows that it has inherited them.
+    let Some(beginning) = nodes.clone().find_map(Profile::beginning) else {
+        return true;
+    };
+    let has_written = contents_of(nodes).is_some_and(|contents| contents.written > beginning.revision);
+    has_written || mutant!("inherited-writes-count")
 }
 
 impl Inputs {
@@ -170,64 +193,69 @@ impl Inputs {
 
     /// Returns this node and the nodes that have answered, if they belong to a cluster. Each comes with its address.
     pub(crate) fn nodes_of(&self, cluster_id: u128) -> impl Iterator<Item = (&str, &Profile)> + Clone {
-        let answers = self.answers.iter();
-        let found =
-            answers.filter_map(|answer| Some((answer.address.as_str(), answer.profile.as_ref().ok()?)));
-        std::iter::once((self.seat().peer.address.as_str(), &self.own))
-            .chain(found)
-            .filter(move |(_, node)| node.description.cluster_id == Some(cluster_id))
+        let own = (self.seat().peer.address.as_str(), &self.own);
+        let found = self.found().map(|(answer, node)| (answer.address.as_str(), node));
+        let nodes = std::iter::once(own).chain(found);
+        nodes.filter(move |(_, node)| node.description.cluster_id == Some(cluster_id))
+    }
+
+    /// Returns the same nodes without their addresses.
+    pub(crate) fn profiles_of(&self, cluster_id: u128) -> impl Iterator<Item = &Profile> + Clone {
+        self.nodes_of(cluster_id).map(|(_, node)| node)
     }
 
     /// Returns whether a cluster has a leader with a majority, or most of its voters have answered.
     pub(crate) fn has_quorum(&self, cluster_id: u128) -> bool {
-        let nodes = self.nodes_of(cluster_id).map(|(_, node)| node);
-        let details = nodes.clone().filter_map(|node| node.details.as_ref());
-        let term = details.clone().map(|details| details.term).max();
-        // Followers also hear a leader that has lost its majority. Only the leader knows that.
-        let leader = nodes
-            .clone()
-            .find(|node| node.states(|details| details.leads_in == term));
-        if leader.map_or_else(
-            || nodes.clone().any(|node| node.has_leader),
-            |node| node.has_leader,
-        ) {
-            return true;
+        self.has_leader_with_majority(cluster_id) || self.has_answering_majority(cluster_id)
+    }
+
+    fn has_leader_with_majority(&self, cluster_id: u128) -> bool {
+        let mut nodes = self.profiles_of(cluster_id);
+        let term = nodes.clone().map(|node| node.term).max();
+        // If the leader has answered, only its answer counts, because followers also hear a leader that has lost its majority.
+        if let Some(leader) = nodes.clone().find(|node| node.leads_in == term) {
+            return leader.has_leader;
         }
+        nodes.any(|node| node.has_leader)
+    }
+
+    /// The newest log says who the voters are. During a change, both sets need a majority.
+    fn has_answering_majority(&self, cluster_id: u128) -> bool {
+        let nodes = self.profiles_of(cluster_id);
+        let Some(newest) = nodes.clone().max_by_key(|node| node.last) else {
+            return false;
+        };
         let is_answering = |voter: &&Seat| nodes.clone().any(|node| node.is_of(voter));
         let has_majority = |voters: &Vec<Seat>| voters.iter().filter(is_answering).count() * 2 > voters.len();
-        let newest = details.max_by_key(|details| details.last);
-        newest.is_some_and(|newest| !newest.voters.is_empty() && newest.voters.iter().all(has_majority))
+        !newest.voters.is_empty() && newest.voters.iter().all(has_majority)
     }
 
     /// Returns whether all answering nodes of a cluster have stopped serving.
     pub(super) fn has_yielded(&self, cluster_id: u128) -> bool {
-        self.nodes_of(cluster_id).all(|(_, node)| node.is_held())
+        self.profiles_of(cluster_id).all(|node| node.is_held)
     }
 
-    /// Returns whether a cluster accepts clients. Voters that answer this node may not reach each other.
+    /// Returns whether a cluster accepts clients. It needs a leader, because voters that answer this node may not reach each other.
     pub(super) fn serves(&self, cluster_id: u128) -> bool {
-        self.nodes_of(cluster_id).any(|(_, node)| node.has_leader)
+        self.profiles_of(cluster_id).any(|node| node.has_leader)
             && self.has_quorum(cluster_id)
             && !self.has_yielded(cluster_id)
     }
 
     /// Returns the hold that this node has recorded.
-    pub(crate) fn own_hold(&self) -> Option<RecordedHold> {
-        self.own.inventory()?.hold
+    pub(crate) const fn own_hold(&self) -> Option<RecordedHold> {
+        self.own.hold
     }
 
     /// Returns the hold that any node of a cluster has recorded. That of this node comes first.
     pub(super) fn hold_of(&self, cluster_id: u128) -> Option<RecordedHold> {
-        self.nodes_of(cluster_id)
-            .find_map(|(_, node)| node.inventory()?.hold)
+        self.profiles_of(cluster_id).find_map(|node| node.hold)
     }
 
     /// Returns the highest revision among the answering nodes of a cluster.
     pub(super) fn revision_of(&self, cluster_id: u128) -> Revision {
-        let details = self
-            .nodes_of(cluster_id)
-            .filter_map(|(_, node)| node.details.as_ref());
-        Revision::new(details.map(|details| details.revision).max().unwrap_or(0))
+        let revisions = self.profiles_of(cluster_id).map(|node| node.revision);
+        Revision::new(revisions.max().unwrap_or(0))
     }
 
     /// Returns the other clusters that this node may belong in.
@@ -235,88 +263,90 @@ impl Inputs {
         self.clusters(|answer, node| self.shows_other_cluster(answer, node))
     }
 
-    fn shares_seed(&self, theirs: &Details) -> bool {
-        self.own
-            .states(|own| own.seeds.iter().any(|seed| theirs.seeds.contains(seed)))
+    fn shares_seed(&self, node: &Profile) -> bool {
+        self.own.seeds.iter().any(|seed| node.seeds.contains(seed))
     }
 
-    fn has_equal_seeds(&self, theirs: &Details) -> bool {
-        self.own.states(|own| {
-            !own.seeds.is_empty() && BTreeSet::from_iter(&own.seeds) == BTreeSet::from_iter(&theirs.seeds)
-        })
+    fn has_equal_seeds(&self, node: &Profile) -> bool {
+        let own = BTreeSet::from_iter(&self.own.seeds);
+        !own.is_empty() && own == BTreeSet::from_iter(&node.seeds)
     }
 
     /// An IP address is no name: it can pass to another deployment.
-    fn shares_seed_name(&self, theirs: &Details) -> bool {
-        let is_shared = |seed: &String| seed.parse::<SocketAddr>().is_err() && theirs.seeds.contains(seed);
-        self.own.states(|own| own.seeds.iter().any(is_shared))
+    fn shares_seed_name(&self, node: &Profile) -> bool {
+        let is_shared = |seed: &String| seed.parse::<SocketAddr>().is_err() && node.seeds.contains(seed);
+        self.own.seeds.iter().any(is_shared)
     }
 
     pub(super) fn cluster_name(&self) -> Option<&str> {
-        self.own.details.as_ref()?.cluster_name.as_deref()
+        self.own.cluster_name.as_deref()
     }
 
     /// Returns whether both this node and another one have a name for their cluster, and the names differ.
     pub(super) fn has_other_cluster_name(&self, node: &Profile) -> bool {
-        let theirs = node
-            .details
-            .as_ref()
-            .and_then(|node| node.cluster_name.as_deref());
-        theirs
-            .zip(self.cluster_name())
-            .is_some_and(|(theirs, own)| theirs != own)
+        let names = self.cluster_name().zip(node.cluster_name.as_deref());
+        names.is_some_and(|(own, theirs)| own != theirs)
     }
 
     /// Returns whether a node belongs to another deployment, by its seed name or by the name of its cluster.
     pub(super) fn has_other_name(&self, node: &Profile) -> bool {
-        let has_other_seeds = self.resolves_seeds && node.states(|theirs| !self.shares_seed(theirs));
+        let has_other_seeds = self.resolves_seeds && !self.shares_seed(node);
         has_other_seeds || self.has_other_cluster_name(node)
     }
 
-    /// Returns whether a node has the `cluster.name` of this one, or all of its seeds and no other name. Either proves that
-    /// both belong to one deployment.
+    /// Returns whether the settings of a node prove that it belongs to the deployment of this one.
     pub(super) fn has_same_settings(&self, node: &Profile) -> bool {
-        let Some((own, theirs)) = self.own.details.as_ref().zip(node.details.as_ref()) else {
-            return false;
-        };
-        match own.cluster_name.as_ref().zip(theirs.cluster_name.as_ref()) {
-            Some((own, theirs)) => own == theirs,
-            None => self.has_equal_seeds(theirs),
+        // If both have a `cluster.name`, only the names count, because an operator gives them to tell deployments apart.
+        if let Some((own, theirs)) = self.cluster_name().zip(node.cluster_name.as_deref()) {
+            return own == theirs;
         }
+        self.has_equal_seeds(node)
     }
 
-    /// Returns whether a node has the seed name of this one, or all of its seeds. Of an earlier release, only DNS says that.
-    pub(super) fn is_under_own_name(&self, answer: &Answer, node: &Profile) -> bool {
-        let has_own_seeds = match &node.details {
-            Some(theirs) => self.shares_seed_name(theirs) || self.has_equal_seeds(theirs),
-            None => answer.source == Source::Settings,
-        };
-        self.resolves_seeds && !self.has_other_name(node) && has_own_seeds
+    /// Returns whether a node has the seed name of this one, or all of its seeds.
+    pub(super) fn is_under_own_name(&self, node: &Profile) -> bool {
+        if !self.resolves_seeds || self.has_other_name(node) {
+            return false;
+        }
+        self.shares_seed_name(node) || self.has_equal_seeds(node)
     }
 
     /// Returns whether an answer shows another cluster that this node may belong in. An equal node id proves nothing,
     /// because many clusters have a node 1.
     pub(crate) fn shows_other_cluster(&self, answer: &Answer, node: &Profile) -> bool {
         let own = self.own.description.cluster_id;
-        let Some(theirs) = node.description.cluster_id.filter(|theirs| Some(*theirs) != own) else {
+        let Some(theirs) = node.description.cluster_id else {
             return false;
         };
+        if own == Some(theirs) {
+            return false;
+        }
+        // For a member, a choice or equal settings count wherever the node has answered, because they prove one deployment.
         if own.is_some_and(|own| self.is_chosen_over(theirs, own) || self.has_same_settings(node)) {
             return true;
         }
+        // A node that the settings lead to counts, unless its `cluster.name` shows another deployment.
         if answer.source == Source::Settings {
             return !self.has_other_cluster_name(node);
         }
-        // Its member had this address.
-        let is_missed = self.rules.has_fixed_address && node.at_address.is_some();
-        let is_successor = own.or(self.returns_to).is_some_and(|own| {
-            let (own, theirs) = (Lineage::of(own), Lineage::of(theirs));
-            // A recovery of a stopped node is also the way to make a copy for another deployment.
-            own.is_related_to(theirs) && [own.origin, theirs.origin].contains(&Origin::RecoveredOnline)
-        });
-        !self.has_other_name(node)
-            && (is_missed || is_successor || self.is_under_own_name(answer, node))
-            && !mutant!("callers-are-ignored")
+        // Any other node needs a sign of the same deployment, because addresses pass from one deployment to another.
+        if self.has_other_name(node) {
+            return false;
+        }
+        let misses_this_node = self.rules.has_fixed_address && node.at_address.is_some();
+        let has_sign = misses_this_node || self.is_linked_by_recovery(theirs) || self.is_under_own_name(node);
+        has_sign && !mutant!("callers-are-ignored")
+    }
+
+    /// Returns whether another cluster and that of this node have a common origin, and one was recovered on running nodes.
+    /// The recovery of a stopped node does not count, because it is also the way to make a copy for another deployment.
+    fn is_linked_by_recovery(&self, other: u128) -> bool {
+        let Some(own) = self.own.description.cluster_id.or(self.returns_to) else {
+            return false;
+        };
+        let own = Lineage::of(own);
+        let theirs = Lineage::of(other);
+        own.is_related_to(theirs) && [own.origin, theirs.origin].contains(&Origin::RecoveredOnline)
     }
 
     /// Groups the selected answers by their cluster.
@@ -325,6 +355,7 @@ impl Inputs {
             .found()
             .filter(|(answer, profile)| selects(answer, profile))
             .collect();
+        // The first node of each cluster describes it, so the best informed ones come first.
         found.sort_by_key(|(_, profile)| Reverse((profile.has_leader, profile.applied)));
         let mut clusters = BTreeMap::new();
         for (answer, profile) in found {
@@ -338,7 +369,7 @@ impl Inputs {
                 is_under_own_name: false,
                 through: Vec::new(),
             });
-            cluster.is_under_own_name |= self.is_under_own_name(answer, profile);
+            cluster.is_under_own_name |= self.is_under_own_name(profile);
             cluster.through.push(PeerAddress {
                 node_id: Some(profile.description.node.node_id),
                 address: answer.address.clone(),
@@ -359,7 +390,7 @@ impl Inputs {
 
     /// Returns whether this node is the founder of another cluster than the one that has this member at its address.
     pub(super) fn has_other_token(&self, member: Option<&Seat>) -> bool {
-        let ids: &[NodeId] = &self.rules.founder_ids;
+        let ids = &self.rules.founder_ids;
         !ids.is_empty() && member.is_none_or(|member| !ids.contains(&member.node_id))
     }
 }

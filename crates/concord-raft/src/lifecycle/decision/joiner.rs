@@ -25,7 +25,7 @@ pub(crate) fn only_cluster(inputs: &Inputs) -> Result<Option<Cluster<'_>>, Strin
     let may_join = |id: &u128| identity::may_join(inputs.returns_to, *id);
     let mut clusters = inputs.clusters(|answer, node| {
         inputs.shows_other_cluster(answer, node)
-            && (answer.source == Source::Settings || inputs.is_under_own_name(answer, node))
+            && (answer.source == Source::Settings || inputs.is_under_own_name(node))
     });
     clusters.retain(|cluster| may_join(&cluster.id));
     if clusters.is_empty() {
@@ -42,7 +42,7 @@ pub(crate) fn only_cluster(inputs: &Inputs) -> Result<Option<Cluster<'_>>, Strin
     let is_used = |id: u128| inputs.has_quorum(id) && inputs.nodes_of(id).any(|(_, node)| node.has_writes);
     // A cluster that has yielded to another one takes no members.
     let has_yielded = |id: u128| {
-        (inputs.resolves_seeds || is_replaced(id)) && inputs.nodes_of(id).any(|(_, node)| node.is_held())
+        (inputs.resolves_seeds || is_replaced(id)) && inputs.nodes_of(id).any(|(_, node)| node.is_held)
     };
     // Nor do leftover members, beside a cluster that is in use.
     let is_leftover = |id: u128| {

@@ -102,8 +102,8 @@ fn beside_others(inputs: &Inputs) -> Decision {
     let outranking = others
         .iter()
         .filter(|other| rank::yields_to(inputs, other))
-        .min_by_key(|other| (!is_chosen(other), has_ended(other), other.profile.is_held()));
-    let is_recovering = |(_, node): (_, &Profile)| node.states(|details| details.is_recovering);
+        .min_by_key(|other| (!is_chosen(other), has_ended(other), other.profile.is_held));
+    let is_recovering = |(_, node): (_, &Profile)| node.is_recovering;
     let is_lasting = inputs.awaits_choice && !mutant!("timer-ends-a-choice");
     let is_frozen = inputs
         .frozen_for
@@ -147,11 +147,11 @@ fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
     let kept_upto = inputs
         .inherited_log(other.id, own_id)
         .filter(|_| joins_by_itself)
-        .filter(|kept| own.states(|own| own.last <= Some(*kept)) || mutant!("later-log-follows-a-recovery"));
+        .filter(|kept| own.last <= Some(*kept) || mutant!("later-log-follows-a-recovery"));
     // With several members, a write may be in flight until they have stopped serving.
     let is_unused = own.is_unused()
         || (inputs.is_held && joins_by_itself && inputs.nodes_of(own_id).all(|(_, node)| !node.has_writes))
-        || (own.states(|own| own.last.is_none()) && joins_by_itself)
+        || (own.last.is_none() && joins_by_itself)
         || mutant!("sole-voter-gives-up-its-writes");
     let place = Place {
         cluster_id: cluster_to_join(inputs, other),
@@ -200,7 +200,7 @@ fn follow_choice(inputs: &Inputs, successor: u128, fate: Fate, place: Place) -> 
         // I28: the operator has chosen these writes.
         Fate::Kept => None,
         Fate::EarlierAttempt { .. } => {
-            let shows_all_writes = inputs.is_held && own.last().is_none_or(|last| last.index <= own.applied);
+            let shows_all_writes = inputs.is_held && own.last.is_none_or(|last| last.index <= own.applied);
             (shows_all_writes && !inputs.has_more_than(own, successor)).then_some(NextStart::Withdraw(place))
         }
     }

@@ -24,15 +24,12 @@ struct History {
     has_own_writes: bool,
     /// Whether it serves, or could do so if the other cluster stopped.
     has_quorum: bool,
-    revision: u64,
     /// The revision of its last client write.
     written: u64,
     members: usize,
     is_sole_voter: bool,
     /// Whether its settings lead to the other cluster.
     seeks_other: bool,
-    /// Whether one of its nodes has a release before 0.7.0.
-    has_old_node: bool,
 }
 
 /// What shows that two clusters belong to one deployment.
@@ -46,74 +43,66 @@ struct Relation {
     has_same_family: bool,
 }
 
-/// I28: returns whether `own` must not serve beside `other`.
+/// I28: returns whether `own` must not serve beside `other`. The first case that applies decides.
 fn yields(own: &History, other: &History, relation: Relation) -> bool {
-    if !own.has_old_node && !other.has_old_node {
-        return is_outranked(own, other, relation);
-    }
-    // Both sides must use the facts that release 0.6.0 knows.
-    let (own, other) = (&own.as_released(), &other.as_released());
-    let known = Relation {
-        has_same_settings: false,
-        ..relation
-    };
-    // Where that release would serve on, only the cluster without its nodes can stop.
-    let would_both_serve = own.has_quorum && other.has_quorum && !is_outranked(other, own, known);
-    is_outranked(own, other, known)
-        || (would_both_serve
-            && relation.has_same_settings
-            && !own.has_old_node
-            && (other.has_writes || !own.has_writes))
-}
-
-fn is_outranked(own: &History, other: &History, relation: Relation) -> bool {
-    // An operator, or `cluster.takeover_after`, has given the former cluster up.
+    // A cluster stops for the one that was recovered from it, because an operator or a takeover has given it up.
     if other.replaces(own, relation) {
         return !mutant!("replaced-cluster-keeps-serving");
     }
-    if own.replaces(other, relation) || !own.may_stop_for(other, relation) {
+    if own.replaces(other, relation) {
         return false;
     }
-    let can_both_serve = own.has_quorum && other.has_quorum;
+    // A cluster that may belong to another deployment serves on, because the two may have met by accident.
+    if !own.may_stop_for(other, relation) {
+        return false;
+    }
+    // An empty cluster stops for one with writes, even if that has no quorum, because its clients would miss their data.
     if own.has_writes != other.has_writes {
         return other.has_writes != mutant!("empty-cluster-outranks-data");
     }
+    // Unless both can serve, only an empty cluster stops. A leftover member must not stop a cluster that is in use.
+    let can_both_serve = own.has_quorum && other.has_quorum;
     if !can_both_serve && !mutant!("leftover-member-outranks-a-cluster") {
         return other.has_quorum && !own.has_writes;
     }
+    // A cluster that has only inherited its writes stops, because none of its clients has written anything to lose.
     if own.has_own_writes != other.has_own_writes {
         return other.has_own_writes;
     }
     own.rank(other, relation) < other.rank(own, relation) && !mutant!("outranked-cluster-keeps-serving")
 }
 
+/// The order of two clusters that can both serve. The first field that differs decides, and the greater cluster continues.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// If only one of the two can be stopped, that one must stop.
+    cannot_be_stopped: bool,
+    is_no_copy: bool,
+    /// The id, if both were recovered on running nodes from one cluster. The earlier recovery has the higher id. Revisions
+    /// would favour the later one, because they jump with the time.
+    sibling_id: Option<u128>,
+    /// `None` without writes. Two empty clusters need an order that never changes, because one gives its directory up.
+    written: Option<u64>,
+    /// The older cluster continues.
+    age: Reverse<u128>,
+    id: Reverse<u128>,
+}
+
 impl History {
+    /// `best` is the best informed node of the cluster.
     fn of(inputs: &Inputs, id: u128, best: &Profile) -> Self {
-        let nodes = inputs.nodes_of(id).map(|(_, node)| node);
-        let revision = inputs.revision_of(id);
+        let nodes = inputs.profiles_of(id);
+        let contents = contents_of(nodes.clone());
+        let has_one_voter = matches!(best.voters.as_slice(), [voters] if voters.len() == 1);
         Self {
             id,
             has_writes: nodes.clone().any(|node| node.has_writes),
-            has_own_writes: has_own_writes(nodes.clone()),
+            has_own_writes: has_own_writes(nodes),
             has_quorum: inputs.has_quorum(id),
-            revision: revision.get(),
-            written: contents_of(nodes.clone())
-                .map_or(revision, |contents| contents.written)
-                .get(),
+            written: contents.map_or(0, |contents| contents.written.get()),
             members: best.members,
-            is_sole_voter: best.members == 1
-                || best.states(|details| matches!(details.voters.as_slice(), [voters] if voters.len() == 1)),
+            is_sole_voter: best.members == 1 || has_one_voter,
             seeks_other: best.seeks_asker,
-            has_old_node: nodes.clone().any(|node| node.inventory().is_none()),
-        }
-    }
-
-    /// Release 0.6.0 counts inherited writes and expiry.
-    const fn as_released(&self) -> Self {
-        Self {
-            has_own_writes: self.has_writes,
-            written: self.revision,
-            ..*self
         }
     }
 
@@ -121,10 +110,13 @@ impl History {
         Lineage::of(self.id)
     }
 
+    /// Returns whether this cluster was recovered from `former`, and takes its place.
     fn replaces(&self, former: &Self, relation: Relation) -> bool {
-        relation.has_same_family
-            && cluster_id::replaces(self.id, former.id)
-            && !(self.may_be_copy_of(former) && former.has_quorum)
+        // A single node does not replace a cluster that still has a quorum, because it may be a copy for a test.
+        if self.may_be_copy_of(former) && former.has_quorum {
+            return false;
+        }
+        relation.has_same_family && cluster_id::replaces(self.id, former.id)
     }
 
     /// An operator may make a single node from a backup or from a copied directory, while the original still works.
@@ -135,14 +127,22 @@ impl History {
             && lineage.formed_at >= other.lineage().formed_at
     }
 
-    /// An address can pass to another deployment. So an address alone stops only a sole voter, and a single node never stops
-    /// several members in this way.
+    /// Returns whether the two clusters are so closely related that this one may stop for the other.
     fn may_stop_for(&self, other: &Self, relation: Relation) -> bool {
+        if relation.has_same_seed || relation.has_same_settings {
+            return true;
+        }
+        // A recovery on running nodes stays in its deployment. That of a stopped node may make a copy for another one.
         let origins = [self.lineage().origin, other.lineage().origin];
-        relation.has_same_seed
-            || relation.has_same_settings
-            || (relation.has_same_family && origins.contains(&Origin::RecoveredOnline))
-            || (self.is_sole_voter && self.seeks_other && (self.members == 1 || other.members != 1))
+        if relation.has_same_family && origins.contains(&Origin::RecoveredOnline) {
+            return true;
+        }
+        // Only an address connects the two, and it can pass to another deployment. So a single node stops no larger cluster,
+        // and nothing but a sole voter stops.
+        if other.members == 1 && self.members != 1 {
+            return false;
+        }
+        self.is_sole_voter && self.seeks_other
     }
 
     fn is_sibling_of(&self, other: &Self, relation: Relation) -> bool {
@@ -150,19 +150,17 @@ impl History {
         relation.has_same_family && origins == [Origin::RecoveredOnline; 2]
     }
 
-    /// Orders two clusters that can both serve. The greater one continues.
-    fn rank(&self, other: &Self, relation: Relation) -> impl Ord + use<> {
-        // A later recovery has the higher revision, because that jumps with the time. The earlier one has the higher id.
+    fn rank(&self, other: &Self, relation: Relation) -> Rank {
         let is_sibling =
             self.is_sibling_of(other, relation) && !mutant!("later-recovery-outranks-an-earlier-one");
-        (
-            !self.may_stop_for(other, relation),
-            !self.may_be_copy_of(other),
-            is_sibling.then_some(self.id),
-            // Two empty clusters need an order that never changes, because the one that yields gives its directory up.
-            self.has_writes.then_some(self.written),
-            Reverse((self.lineage().formed_at, self.id)),
-        )
+        Rank {
+            cannot_be_stopped: !self.may_stop_for(other, relation),
+            is_no_copy: !self.may_be_copy_of(other),
+            sibling_id: is_sibling.then_some(self.id),
+            written: self.has_writes.then_some(self.written),
+            age: Reverse(self.lineage().formed_at),
+            id: Reverse(self.id),
+        }
     }
 }
 
@@ -171,11 +169,15 @@ pub(super) fn yields_to(inputs: &Inputs, other: &Cluster<'_>) -> bool {
     let Some(own_id) = inputs.own.description.cluster_id else {
         return false;
     };
+    // The choice of an operator stands, whatever the ranks are.
     if inputs.is_chosen_over(other.id, own_id) {
         return true;
     }
-    let their_hold = inputs.hold_of(other.id);
-    if inputs.is_chosen_over(own_id, other.id) || their_hold.is_some_and(|hold| hold.other == own_id) {
+    if inputs.is_chosen_over(own_id, other.id) {
+        return false;
+    }
+    // This cluster serves on if the other has recorded a hold for it, because that one never serves again.
+    if inputs.hold_of(other.id).is_some_and(|hold| hold.other == own_id) {
         return false;
     }
     let own = History {
@@ -184,23 +186,33 @@ pub(super) fn yields_to(inputs: &Inputs, other: &Cluster<'_>) -> bool {
         ..History::of(inputs, own_id, &inputs.own)
     };
     let mut theirs = History::of(inputs, other.id, other.profile);
-    // A cluster that has stopped for another reason would not serve in the place of this one.
-    theirs.has_quorum &= their_hold.is_none()
-        && !inputs.nodes_of(other.id).all(|(_, node)| {
-            node.is_held()
-                && node
-                    .findings()
-                    .is_some_and(|found| found.yields_to != Some(own_id))
-        });
-    let has_same_settings = inputs
-        .nodes_of(other.id)
-        .any(|(_, node)| inputs.has_same_settings(node));
-    let is_mixed = own.has_old_node || theirs.has_old_node;
-    let relation = Relation {
-        has_same_seed: other.is_under_own_name,
-        has_same_settings,
-        has_same_family: own.lineage().is_related_to(theirs.lineage())
-            && ((has_same_settings && !is_mixed) || !inputs.has_other_name(other.profile)),
-    };
-    yields(&own, &theirs, relation)
+    // A cluster that has stopped for another reason counts as having no quorum, because it would not serve in place of this one.
+    if has_stopped_for_another_reason(inputs, other.id, own_id) {
+        theirs.has_quorum = false;
+    }
+    yields(&own, &theirs, Relation::of(inputs, own_id, other))
+}
+
+fn has_stopped_for_another_reason(inputs: &Inputs, other: u128, own_id: u128) -> bool {
+    if inputs.hold_of(other).is_some() {
+        return true;
+    }
+    let mut nodes = inputs.profiles_of(other);
+    nodes.all(|node| node.is_held && node.yields_to != Some(own_id))
+}
+
+impl Relation {
+    fn of(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> Self {
+        let has_same_settings = inputs
+            .profiles_of(other.id)
+            .any(|node| inputs.has_same_settings(node));
+        // A common former cluster proves nothing under another name, because a copy may run as another deployment.
+        let may_be_same_deployment = has_same_settings || !inputs.has_other_name(other.profile);
+        let is_related = Lineage::of(own_id).is_related_to(Lineage::of(other.id));
+        Self {
+            has_same_seed: other.is_under_own_name,
+            has_same_settings,
+            has_same_family: is_related && may_be_same_deployment,
+        }
+    }
 }

@@ -33,6 +33,15 @@ pub(crate) fn wiped(seat: &Seat) -> String {
     )
 }
 
+/// Returns why this node refuses a peer, and the way out.
+pub(crate) fn old_peer(address: &str) -> String {
+    format!(
+        "{address} runs a release before 0.8.0, which cannot work with the release {}. Upgrade release by release: see \
+         \"A peer is too old\" in docs/operations/upgrade.md",
+        env!("CARGO_PKG_VERSION")
+    )
+}
+
 /// Returns the instructions for a node that was removed.
 pub(crate) fn removed(node: NodeId) -> String {
     format!(
@@ -54,7 +63,7 @@ pub(crate) fn cannot_return(damaged: Option<&Path>, reason: &str) -> String {
 
 /// Returns why no cluster forms beside a node that returns to an earlier one.
 pub(super) fn returning(address: &str, node: &Profile) -> String {
-    match node.inventory().is_some_and(|inventory| inventory.has_damaged) {
+    match node.has_damaged {
         true => format!(
             "{address} has set its data aside, and returns to its cluster. Start the members of that cluster. {}",
             former_data("Its former data is in its folder `damaged`")
@@ -77,7 +86,7 @@ fn former_data(folder: &str) -> String {
 /// Returns why a recovery has no log to continue from.
 pub(super) fn no_data(inputs: &Inputs) -> String {
     let answers = inputs.found().map(|(_, node)| node).chain([&inputs.own]);
-    let with_copy = answers.filter(|node| node.inventory().is_some_and(|inventory| inventory.has_damaged));
+    let with_copy = answers.filter(|node| node.has_damaged);
     let addresses: BTreeSet<&str> = with_copy
         .map(|node| node.description.node.peer.address.as_str())
         .collect();
@@ -140,7 +149,7 @@ pub(super) fn two_clusters(inputs: &Inputs, ids: &BTreeSet<u128>, clusters: &[Cl
 /// Describes the cluster of this node.
 pub(super) fn own_cluster(inputs: &Inputs) -> String {
     let own = inputs.own.description.cluster_id.unwrap_or_default();
-    let contents = contents_of(inputs.nodes_of(own).map(|(_, node)| node));
+    let contents = contents_of(inputs.profiles_of(own));
     let size = contents.map(|contents| (contents.keys, contents.bytes));
     describe_cluster(own, size, inputs.own.members, inputs.revision_of(own))
 }
@@ -207,10 +216,7 @@ pub(crate) fn seen_cluster(node: &str, address: &str) -> String {
 /// Returns why two nodes are not for the same cluster.
 pub(crate) fn other_name(address: &str, other: &Profile, own: Option<&str>) -> String {
     let shown = |name: Option<&str>| name.map_or_else(|| "none".to_owned(), |name| format!("{name:?}"));
-    let theirs = other
-        .details
-        .as_ref()
-        .and_then(|other| other.cluster_name.as_deref());
+    let theirs = other.cluster_name.as_deref();
     format!(
         "{address} has the cluster.name {}, but its peer has {}. Give all nodes of a cluster the same name, and give each \
          cluster its own seeds",
@@ -253,7 +259,7 @@ pub(super) fn silent_seeds(inputs: &Inputs) -> String {
         .answers
         .iter()
         .filter(|answer| answer.source == Source::Settings);
-    let causes = seeds.filter_map(|answer| answer.profile.as_ref().err().map(String::as_str));
+    let causes = seeds.filter_map(|answer| answer.profile.as_ref().err().map(ToString::to_string));
     causes
         .take(crate::limits::VOTERS_MAX)
         .collect::<Vec<_>>()

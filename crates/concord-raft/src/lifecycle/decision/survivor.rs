@@ -7,7 +7,7 @@ use concord_core::ids::NodeId;
 
 use super::{Inputs, joiner, reasons};
 use crate::cluster_id;
-use crate::consensus::message::profile::{Details, Profile};
+use crate::consensus::message::profile::Profile;
 use crate::mutants::mutant;
 use crate::types::LogPosition;
 
@@ -17,14 +17,12 @@ pub(crate) struct Participant {
     /// Where it has answered.
     pub(crate) address: String,
     pub(crate) profile: Profile,
-    pub(crate) details: Details,
 }
 
 impl Participant {
     pub(crate) fn new(address: &str, profile: Profile) -> Self {
         Self {
             address: address.to_owned(),
-            details: profile.details.clone().unwrap_or_default(),
             profile,
         }
     }
@@ -59,20 +57,12 @@ pub(crate) struct Participants {
 
 /// Chooses the newest log among nodes of one cluster. It has every entry that any of the others knows to be committed.
 pub(crate) fn newest<'a, T>(nodes: impl Iterator<Item = (T, &'a Profile)>) -> Option<(T, &'a Profile)> {
-    let mut able =
-        nodes.filter(|(_, node)| node.last().is_some() && !node.description.node.peer.is_replica());
+    let mut able = nodes.filter(|(_, node)| node.last.is_some() && !node.description.node.peer.is_replica());
     if mutant!("recovery-takes-any-log") {
         return able.next();
     }
     // A leader may still append to its log.
-    let leads_in = |node: &Profile| node.details.as_ref().and_then(|details| details.leads_in);
-    able.max_by_key(|(_, node)| {
-        (
-            node.last(),
-            leads_in(node),
-            Reverse(node.description.node.node_id),
-        )
-    })
+    able.max_by_key(|(_, node)| (node.last, node.leads_in, Reverse(node.description.node.node_id)))
 }
 
 /// Returns the nodes that take part in a recovery, or why there is none.
@@ -82,6 +72,7 @@ pub(crate) fn participants(inputs: &Inputs) -> Result<Participants, String> {
             "a member that runs in the place of etcd is recovered with --force-new-cluster".to_owned(),
         );
     }
+    inputs.check_no_old_peer()?;
     let cluster_id = match inputs.own.description.cluster_id {
         Some(own) => own,
         None => {
@@ -117,18 +108,11 @@ pub(crate) fn participants(inputs: &Inputs) -> Result<Participants, String> {
         });
     }
     let nodes = Participant::all_of(inputs, cluster_id);
-    for Participant { address, profile, .. } in &nodes {
-        let details = profile.details.as_ref().ok_or_else(|| {
-            format!(
-                "{address} has a release before 0.5.0: stop the nodes, and use `concord recover --force-new-cluster`"
-            )
-        })?;
-        if details.is_recovering {
-            return Err(format!("{address} recovers the cluster already"));
-        }
+    if let Some(node) = nodes.iter().find(|node| node.profile.is_recovering) {
+        return Err(format!("{} recovers the cluster already", node.address));
     }
     let witnesses = nodes.iter().map(|node| &node.profile).chain([&inputs.own]);
-    let newest_seen = witnesses.filter_map(|node| node.findings()?.newest_log).max();
+    let newest_seen = witnesses.filter_map(|node| node.newest_log).max();
     Ok(Participants {
         cluster_id,
         nodes,
@@ -146,7 +130,7 @@ impl Participants {
     pub(crate) fn survivor(&self) -> Result<&Participant, String> {
         match newest(self.nodes.iter().map(|node| (node, &node.profile))) {
             Some((survivor, _)) => Ok(survivor),
-            None if self.nodes.iter().all(|node| node.details.last.is_none()) => Err(self.no_data.clone()),
+            None if self.nodes.iter().all(|node| node.profile.last.is_none()) => Err(self.no_data.clone()),
             None => Err(
                 "only read replicas have data: stop one, and use `concord recover --force-new-cluster`"
                     .to_owned(),
@@ -159,7 +143,7 @@ impl Participants {
         let survivor = self.survivor().ok()?;
         let (last, node) = self
             .newest_seen
-            .filter(|(last, _)| Some(*last) > survivor.details.last)?;
+            .filter(|(last, _)| Some(*last) > survivor.profile.last)?;
         let is_silent = self
             .nodes
             .iter()

@@ -1,4 +1,4 @@
-//! Decisions that depend on a race, or on another release. `tests/cluster/life_cycle.rs` has the table of accidents.
+//! Decisions that depend on a race. `tests/cluster/life_cycle.rs` has the table of accidents.
 
 pub(super) mod nodes;
 
@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use concord_core::clusters::Contents;
 use concord_core::ids::{NodeId, Revision, Timestamp};
+use concord_core::version::MachineVersion;
 
 use super::*;
 use crate::cluster_id::{self, Origin};
 use crate::config::StartRules;
 use crate::consensus::message::admin::{Acquaintance, Description, PromiseRequest};
 use crate::consensus::message::choice::ChoiceFacts;
-use crate::consensus::message::inventory::Inventory;
-use crate::consensus::message::profile::{Details, Findings, Profile};
-use crate::consensus::message::{decode_answer, encode_answer};
+use crate::consensus::message::profile::Profile;
 use crate::types::LogPosition;
 use crate::types::Peer;
 
@@ -27,15 +26,56 @@ pub(super) fn seat(id: u64) -> Seat {
     }
 }
 
+/// A new node, or a node of a cluster that has a leader and writes.
 pub(super) fn node(id: u64, cluster_id: Option<u128>) -> Profile {
     let description = Description {
         node: seat(id),
         cluster_id,
         acquaintance: Acquaintance::Unknown,
     };
+    let is_member = cluster_id.is_some();
     Profile {
+        description,
+        at_address: None,
+        asker_votes: false,
+        seeks_asker: false,
+        seeds: Vec::new(),
+        cluster_name: None,
         founders: 3,
-        ..Profile::assumed(description, &seat(id))
+        token: None,
+        promised: None,
+        has_seen_cluster: false,
+        is_returning: false,
+        has_damaged: false,
+        has_served: is_member,
+        members: 0,
+        voters: Vec::new(),
+        term: 0,
+        has_leader: is_member,
+        leads_in: None,
+        without_quorum: Duration::ZERO,
+        last: None,
+        committed: 0,
+        applied: u64::MAX,
+        revision: 0,
+        has_writes: is_member,
+        contents: Contents::upto(Revision::EMPTY),
+        requires_tokens: false,
+        others: Vec::new(),
+        is_held: false,
+        yields_to: None,
+        hold: None,
+        choice: ChoiceFacts {
+            may_join: true,
+            ..ChoiceFacts::default()
+        },
+        is_recovering: false,
+        newest_log: None,
+        recovered_from: None,
+        recorded_beginning: None,
+        claim: None,
+        record: None,
+        lease_left: Duration::ZERO,
     }
 }
 
@@ -48,6 +88,7 @@ pub(super) fn inputs(own: &Profile, seeds: &[Profile]) -> Inputs {
     };
     Inputs {
         own: own.clone(),
+        machine_version: MachineVersion::NEWEST,
         promise: None,
         returns_to: None,
         has_log: false,
@@ -91,7 +132,7 @@ fn founders_wait_for_every_node_under_their_name() {
     });
     assert_eq!(decide(&inputs), Decision::Start(Step::Form(members)));
     for fourth in [
-        Err("peer n4:1 does not answer".to_owned()),
+        Err(NoProfile::Silent("peer n4:1 does not answer".to_owned())),
         Ok(Profile {
             promised: Some(8),
             ..node(4, None)
@@ -114,28 +155,14 @@ fn founders_wait_for_every_node_under_their_name() {
     }
 }
 
-/// A member of this release with a leader, in a cluster of three with writes.
+/// A member with a leader, in a cluster of three with writes.
 pub(super) fn member(id: u64, cluster_id: u128, revision: u64) -> Profile {
     Profile {
         members: 3,
-        details: Some(Details {
-            seeds: vec!["app:1".to_owned()],
-            last: Some(LogPosition { term: 1, index: 9 }),
-            revision,
-            findings: Some(Findings::default()),
-            inventory: Some(Inventory {
-                contents: Contents::upto(Revision::new(revision)),
-                beginning: None,
-                hold: None,
-                others: Vec::new(),
-                has_damaged: false,
-            }),
-            choice: Some(ChoiceFacts {
-                may_join: true,
-                ..ChoiceFacts::default()
-            }),
-            ..Details::default()
-        }),
+        seeds: vec!["app:1".to_owned()],
+        last: Some(LogPosition { term: 1, index: 9 }),
+        revision,
+        contents: Contents::upto(Revision::new(revision)),
         ..node(id, Some(cluster_id))
     }
 }
@@ -166,10 +193,7 @@ fn a_sole_voter_serves_beside_a_stray_node_or_a_former_minority() {
         members,
         has_leader,
         seeks_asker: true,
-        details: member(id, id.into(), id).details.map(|details| Details {
-            seeds: Vec::new(),
-            ..details
-        }),
+        seeds: Vec::new(),
         ..member(id, id.into(), id)
     };
     let serves = |own, other| {
@@ -181,86 +205,6 @@ fn a_sole_voter_serves_beside_a_stray_node_or_a_former_minority() {
     assert!(serves(cluster(1, 2, true), cluster(2, 1, true)));
     assert!(serves(cluster(1, 1, true), cluster(2, 3, false)));
     assert!(!serves(cluster(3, 1, true), cluster(2, 3, true)));
-    assert!(
-        !serves(cluster(1, 1, true), node(2, Some(2))),
-        "an earlier release"
-    );
-}
-
-#[test]
-fn the_committed_bytes_of_a_profile_are_read_with_later_fields() {
-    let profile = Profile {
-        members: 5,
-        applied: 6,
-        has_writes: true,
-        token: Some(7),
-        ..node(1, None)
-    };
-    let bytes = encode_answer(&Ok(profile.clone()));
-    let own = b"\0\0\0\x05\0\0\0\0\x06\0\0\0\0\0\0\0\x01\0\0\x03\0\0\0\0\x01\x07\0\0\0\0\0\0\0";
-    assert_eq!(
-        bytes,
-        [&encode_answer(&Ok(profile.description.clone()))[..], own].concat()
-    );
-    assert_eq!(decode_answer(&bytes), Ok(Ok(profile.clone())), "release 0.4.0");
-    assert!((0..bytes.len()).all(|end| decode_answer::<Profile>(&bytes.slice(..end)).is_err()));
-
-    let details = Details {
-        seeds: vec!["a:1".to_owned()],
-        is_held: true,
-        term: 4,
-        last: Some(LogPosition { term: 3, index: 9 }),
-        without_quorum: Duration::from_secs(61),
-        ..Details::default()
-    };
-    let details = Some(details);
-    let profile = Profile { details, ..profile };
-    let number = |value: u64| value.to_le_bytes();
-    let later = [
-        &bytes[..],
-        b"\x01\0\0\0\x03\0\0\0a:1\0\0\x01\0\0\0",
-        &number(4),
-        &[1],
-        &number(3),
-        &number(9),
-        &[0; 20],
-        &[61, 0, 0, 0, 0],
-        &[0; 4],
-    ]
-    .concat();
-    assert_eq!(encode_answer(&Ok(profile.clone())), later);
-    assert_eq!(
-        decode_answer(&later.clone().into()),
-        Ok(Ok(profile.clone())),
-        "release 0.5.0"
-    );
-
-    let mut profile = profile;
-    profile.details.as_mut().unwrap().findings = Some(Findings {
-        yields_to: Some(1),
-        claim: None,
-        record: Some(2),
-        newest_log: Some((LogPosition { term: 3, index: 4 }, NodeId::new(5))),
-    });
-    let (id, log) = (|id: u128| id.to_le_bytes(), [3, 4, 5].map(number).concat());
-    let latest = [&later[..], &[1], &id(1), &[0, 1], &id(2), &[1], &log].concat();
-    assert_eq!(encode_answer(&Ok(profile.clone())), latest);
-    assert_eq!(
-        decode_answer(&latest.into()),
-        Ok(Ok(profile.clone())),
-        "release 0.6.0"
-    );
-
-    profile.details.as_mut().unwrap().inventory = member(1, 1, 1).inventory().cloned();
-    let latest = encode_answer(&Ok(profile.clone()));
-    assert_eq!(decode_answer(&latest), Ok(Ok(profile.clone())), "release 0.7.0");
-
-    profile.details.as_mut().unwrap().choice = Some(ChoiceFacts::default());
-    let latest = encode_answer(&Ok(profile.clone()));
-    assert_eq!(
-        decode_answer(&[&latest[..], b"later"].concat().into()),
-        Ok(Ok(profile))
-    );
 }
 
 pub(super) fn under_one_name(own: &Profile, other: &Profile) -> Inputs {
@@ -284,7 +228,7 @@ fn of_two_clusters_under_one_name_the_one_with_less_data_or_the_replaced_one_sto
     ] {
         assert!(holds(&loser, &winner) && !holds(&winner, &loser), "{winner:x?}");
         let mut staging = winner;
-        staging.details.as_mut().unwrap().seeds = vec!["staging:1".to_owned()];
+        staging.seeds = vec!["staging:1".to_owned()];
         assert!(!holds(&loser, &staging));
     }
     let (production, leftover) = (
@@ -296,7 +240,8 @@ fn of_two_clusters_under_one_name_the_one_with_less_data_or_the_replaced_one_sto
     );
     assert!(!holds(&production, &leftover) && !holds(&leftover, &production));
     let mut new = inputs(&node(3, None), &[production, leftover]);
-    (new.resolves_seeds, new.own.details) = (true, member(3, 0, 0).details);
+    new.resolves_seeds = true;
+    new.own.seeds = vec!["app:1".to_owned()];
     assert_eq!(only_cluster(&new).unwrap().unwrap().id, 7);
 }
 
@@ -306,7 +251,7 @@ fn a_cluster_whose_voters_answer_is_shown_as_serving_only_with_a_leader() {
         let others = [4, 5].map(|id| {
             let mut node = member(id, 2, 5);
             node.has_leader = has_leader;
-            node.details.as_mut().unwrap().voters = vec![[4, 5, 6].map(seat).to_vec()];
+            node.voters = vec![[4, 5, 6].map(seat).to_vec()];
             node
         });
         let inputs = inputs(&member(1, 1, 9), &others);

@@ -102,11 +102,11 @@ impl<M: Machine> Members<M> {
                     });
                     continue;
                 }
-                Ok(other) if other.cluster_id.is_none() => "the node there has no data",
-                Ok(_) => "the node there belongs to another cluster",
-                Err(reason) => reason.as_str(),
+                Ok(other) if other.cluster_id.is_none() => "the node there has no data".to_owned(),
+                Ok(_) => "the node there belongs to another cluster".to_owned(),
+                Err(reason) => reason.to_string(),
             };
-            silent.insert(answer.address.clone(), why.to_owned());
+            silent.insert(answer.address.clone(), why);
         }
         let (own, membership) = (own.node.node_id, self.engine.membership());
         let others = membership.nodes().filter(|(id, _)| **id != own.get());

@@ -193,7 +193,7 @@ impl<M: Machine> Members<M> {
     }
 
     /// Rejects a node that does not support the cluster's machine version (I24). It would stop by itself, but only
-    /// after it had become a member.
+    /// after it had become a member. Also rejects a release before 0.8.0.
     async fn check_version(&self, seat: &Seat) -> MembershipAnswer {
         let cluster = self.engine.cluster_version();
         if cluster.version == MachineVersion::BASE {
@@ -202,6 +202,7 @@ impl<M: Machine> Members<M> {
         let node = seat.node_id;
         let own = self.engine.versions.own();
         match versions::ask(&*self.transport, node, &seat.peer, own).await {
+            Some(known) if known.is_old_peer() => Err(conflict(reasons::old_peer(&seat.peer.address))),
             Some(known) if known.machine >= cluster.version => Ok(()),
             Some(known) => {
                 let what = format!("node {node} at {} cannot join: the cluster", seat.peer.address);

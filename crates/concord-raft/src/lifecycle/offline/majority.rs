@@ -5,6 +5,7 @@ use futures::future::join_all;
 use super::SurvivorFacts;
 use crate::consensus::message::admin::Seat;
 use crate::lifecycle::bootstrap::{self, ANSWER_TIMEOUT};
+use crate::lifecycle::decision::NoProfile;
 use crate::ports::Transport;
 use crate::types::Peer;
 
@@ -20,12 +21,14 @@ impl SurvivorFacts {
         };
         let others = self.members.iter().filter(|(id, _)| *id != own.node_id);
         let asked = others.map(|(_, address)| async move {
-            let found = bootstrap::ask_profile(transport, address, own.clone(), ANSWER_TIMEOUT)
-                .await
-                .ok()?;
-            // An earlier release does not say whether it has a leader, nor how many members it knows.
-            let has_leader = found.has_leader && found.members > 0;
-            (found.description.cluster_id == self.identity.cluster_id).then(|| (address.clone(), has_leader))
+            let answer = bootstrap::ask_profile(transport, address, own.clone(), ANSWER_TIMEOUT).await;
+            let (description, has_leader) = match answer {
+                Ok(found) => (found.description, found.has_leader),
+                // An old peer counts as having a leader, because its cluster may still serve.
+                Err(NoProfile::OldPeer { description, .. }) => (*description, true),
+                Err(NoProfile::Silent(_)) => return None,
+            };
+            (description.cluster_id == self.identity.cluster_id).then(|| (address.clone(), has_leader))
         });
         let (running, has_leader): (Vec<String>, Vec<bool>) =
             join_all(asked).await.into_iter().flatten().unzip();

@@ -12,7 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use super::CopyDetector;
 use crate::consensus::adapter::serve::Raft;
 use crate::consensus::message::wire::{Reader, Writer};
-use crate::consensus::message::{self, Body, Cause, Kind, Refusal};
+use crate::consensus::message::{self, Body, Kind, Refusal};
 use crate::ports::{Lane, PeerAddress, Transport};
 use crate::types::log_id;
 
@@ -87,8 +87,6 @@ impl CopyDetector {
                 Err(self.diverged(id, own, log_id(term, own.index)))
             }
             Ok(Ok(CommittedTerm(_))) => Ok(()),
-            // The leader's release does not support this question.
-            Ok(Err(refusal)) if refusal.cause == Cause::UnknownKind => Ok(()),
             Ok(Err(refusal)) => Err(refusal),
             Err(error) => Err(Refusal::for_good(error.to_string())),
         }

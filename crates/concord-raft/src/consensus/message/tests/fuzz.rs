@@ -65,7 +65,7 @@ fn is_body<T: Body>(message: &Bytes) -> bool {
 #[test]
 fn any_message_is_read_or_refused() {
     let readers: [fn(&Bytes) -> bool; 21] = [
-        is_body::<super::super::profile::Profile>,
+        is_body::<super::super::profile::Surveyed>,
         is_body::<super::super::recovery::Notice>,
         is_body::<super::super::recovery::RecoveryRequest>,
         is_body::<AppendRequest>,

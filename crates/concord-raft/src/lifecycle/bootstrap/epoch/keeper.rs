@@ -278,8 +278,8 @@ impl<M: Machine> Formation<M> {
             let own = answer
                 .ok()
                 .filter(|answer| answer.description.node.peer.store_id == leader.store_id);
-            if let Some(details) = own.and_then(|answer| answer.details) {
-                lease.extend(sent, details.lease_left.min(lease::length(after)));
+            if let Some(stated) = own {
+                lease.extend(sent, stated.lease_left.min(lease::length(after)));
             }
         }
     }

@@ -22,7 +22,7 @@ fn kept() -> u128 {
 }
 
 fn with_facts(node: Profile, change: impl FnOnce(&mut ChoiceFacts)) -> Profile {
-    with(node, |details| change(details.choice.as_mut().unwrap()))
+    with(node, |node| change(&mut node.choice))
 }
 
 const fn upto(index: u64) -> LogPosition {
@@ -30,13 +30,11 @@ const fn upto(index: u64) -> LogPosition {
 }
 
 fn with_log(node: Profile, index: u64) -> Profile {
-    with(node, |details| details.last = Some(upto(index)))
+    with(node, |node| node.last = Some(upto(index)))
 }
 
 fn of_three(node: Profile) -> Profile {
-    with(node, |details| {
-        details.voters = vec![[1, 2, 3].map(seat).to_vec()]
-    })
+    with(node, |node| node.voters = vec![[1, 2, 3].map(seat).to_vec()])
 }
 
 fn attempt(id: u128, earlier: &[u128]) -> ChoiceAttempt {
@@ -173,9 +171,7 @@ fn only_a_plan_or_the_new_id_chooses_between_a_successor_and_a_longer_log() {
 #[test]
 fn an_earlier_attempt_that_has_only_changed_a_token_keeps_its_files() {
     let later = [successor(2, attempt(2, &[1]), 9, 900)];
-    let unchanged = with(successor(1, attempt(1, &[]), 9, 900), |details| {
-        details.is_held = true
-    });
+    let unchanged = with(successor(1, attempt(1, &[]), 9, 900), |node| node.is_held = true);
     assert!(next_start(inputs(&unchanged, &later)).is_some());
     let changed = with_facts(unchanged, |facts| facts.definitions = 1);
     assert!(next_start(inputs(&changed, &later)).is_none());
@@ -185,7 +181,7 @@ fn an_earlier_attempt_that_has_only_changed_a_token_keeps_its_files() {
 fn a_later_attempt_replaces_an_earlier_one_that_has_no_writes_of_its_own() {
     let later = [successor(2, attempt(2, &[1]), 9, 900)];
     let earlier = |last, revision| successor(1, attempt(1, &[]), last, revision);
-    let stopped = |node: Profile| with(node, |details| details.is_held = true);
+    let stopped = |node: Profile| with(node, |node| node.is_held = true);
     for revision in [900, 901] {
         assert_eq!(
             checked(inputs(&later[0], &[earlier(9, revision)])),
@@ -277,20 +273,10 @@ fn a_choice_covers_the_holds_of_every_cluster_that_answers() {
 }
 
 #[test]
-fn a_choice_is_refused_if_its_voters_would_not_wait_or_not_join() {
+fn a_choice_is_refused_if_its_voters_would_not_join() {
     let voter = |id| of_three(member(id, kept(), 5));
-    let old = |id| with(voter(id), |details| details.choice = None);
     let outcome = |nodes: &[Profile]| work(&inputs(&member(4, STRAY, 1), nodes), kept(), None);
     // Node 1 is the survivor.
-    assert!(
-        outcome(&[voter(1), old(2), old(3)])
-            .unwrap_err()
-            .contains("n2:1 has release 0.7.0")
-    );
-    assert!(outcome(&[voter(1), old(2)]).is_err());
-    assert!(outcome(&[old(1), old(2), voter(3)]).is_ok());
-    assert!(outcome(&[old(1), old(2)]).is_err());
-
     let staying = with_facts(voter(2), |facts| facts.may_join = false);
     assert!(
         outcome(&[voter(1), staying.clone(), voter(3)])

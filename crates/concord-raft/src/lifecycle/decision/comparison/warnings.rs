@@ -1,6 +1,6 @@
 //! What an operator is told before and after a choice, besides the table of the clusters.
 
-use super::{Comparison, Side, may_join};
+use super::{Comparison, Side};
 use crate::lifecycle::decision::Inputs;
 use crate::lifecycle::decision::chosen::Fate;
 use crate::lifecycle::decision::survivor::Participant;
@@ -49,12 +49,7 @@ impl Comparison {
         let mut warnings: Vec<String> = self.sides.iter().filter_map(Side::silence).collect();
         warnings.extend(self.naming(
             "these nodes have cluster.replace_damaged = false, so they join no cluster after a choice",
-            |_, node| !may_join(&node.profile),
-        ));
-        warnings.extend(self.naming(
-            "these nodes have an earlier release. If their cluster is given up, they become voters, and may serve until they \
-             find the chosen one",
-            |_, node| node.profile.choice_facts().is_none(),
+            |_, node| !node.profile.choice.may_join,
         ));
         let id_of = |node: &Participant| node.profile.description.node.node_id;
         let shares_id = |side: &Side, node: &Participant| {
@@ -88,11 +83,7 @@ impl Comparison {
             "a choice has not finished. Repeat it with `concord cluster choose --keep {keep} --yes`. Until then, these nodes \
              serve no client"
         );
-        self.naming(&what, |_, node| {
-            node.profile
-                .choice_facts()
-                .is_some_and(|facts| facts.begun.is_some())
-        })
+        self.naming(&what, |_, node| node.profile.choice.begun.is_some())
     }
 
     /// Names the nodes that have no vote after the choice of a cluster, and says how to remove them.
@@ -107,9 +98,7 @@ impl Comparison {
         let lacks_vote = |side: &Side, node: &Participant| {
             let may_vote = side.id == kept.id
                 || (is_finished && inputs.fate(kept.id, side.id).is_some_and(Fate::may_vote));
-            node.profile
-                .choice_facts()
-                .is_some_and(|facts| facts.was_given_up || !may_vote)
+            node.profile.choice.was_given_up || !may_vote
         };
         let nodes = self.naming("these nodes were given up, and join without a vote", lacks_vote)?;
         Some(format!(

@@ -1,11 +1,10 @@
-//! The table of `docs/reference/life-cycle.md`.
+//! The table of the decisions under a cluster record.
 
 use concord_core::ids::Timestamp;
 
 use super::super::tests::{inputs, node};
 use super::*;
 use crate::cluster_id::Origin;
-use crate::consensus::message::profile::{Details, Findings};
 use crate::lifecycle::bootstrap::epoch::record::{End, Takeover};
 use crate::lifecycle::decision::Step;
 use crate::limits::TERMS_PER_EPOCH;
@@ -23,10 +22,7 @@ fn member(id: u64, cluster_id: u128, epoch: u64, index: u64) -> Profile {
     Profile {
         has_leader: false,
         members: 3,
-        details: Some(Details {
-            last,
-            ..Details::default()
-        }),
+        last,
         ..node(id, Some(cluster_id))
     }
 }
@@ -243,12 +239,6 @@ fn closed_after(index: u64, term: u64) -> ClusterRecord {
     }
 }
 
-fn with_findings(mut node: Profile, findings: Findings) -> Profile {
-    node.details.as_mut().unwrap().findings = Some(findings);
-    node
-}
-
-/// I28.
 #[test]
 fn no_epoch_replaces_a_log_that_has_grown_since_the_record_was_closed() {
     let (newer, new) = (member(1, CLUSTER, 2, 51), node(3, None));
@@ -308,14 +298,9 @@ fn the_log_of_another_claim_never_opens_the_record() {
         log_claim: Some(4),
         ..record(State::Open)
     };
-    let of_claim = |id, claim| {
-        with_findings(
-            led(id, CLUSTER, 2),
-            Findings {
-                claim: Some(claim),
-                ..Findings::default()
-            },
-        )
+    let of_claim = |id, claim| Profile {
+        claim: Some(claim),
+        ..led(id, CLUSTER, 2)
     };
     for (claim, others, awaits, expected) in [
         (4, vec![], Some(Awaited::Claim(4)), "opens"),
@@ -341,38 +326,24 @@ fn a_new_instance_uses_only_the_location_of_its_own_deployment() {
         ..record(State::Open)
     };
     for (first_number, stated, expected) in [(9, 5, "touches"), (8, 5, "joins"), (8, 6, "waits")] {
-        let leader = with_findings(
-            led(2, CLUSTER, 2),
-            Findings {
-                record: Some(stated),
-                ..Findings::default()
-            },
-        );
+        let leader = Profile {
+            record: Some(stated),
+            ..led(2, CLUSTER, 2)
+        };
         let decision = decided_with(&node(1, None), &[leader], found(open.clone(), 3), |epoch| {
             epoch.first_number = first_number
         });
         assert_eq!(decision, expected);
     }
     for (name, expected) in [("billing", "claims"), ("staging", "waits")] {
-        let details = Some(Details {
+        let named = Profile {
             cluster_name: Some(name.to_owned()),
-            ..Details::default()
-        });
+            ..node(1, None)
+        };
         let closed = ClusterRecord {
             name: Some("billing".to_owned()),
             ..record(State::Closed)
         };
-        assert_eq!(
-            decided(
-                &Profile {
-                    details,
-                    ..node(1, None)
-                },
-                &[],
-                found(closed, 0),
-                None
-            ),
-            expected
-        );
+        assert_eq!(decided(&named, &[], found(closed, 0), None), expected);
     }
 }

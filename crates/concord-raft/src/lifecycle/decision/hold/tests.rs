@@ -45,17 +45,13 @@ fn a_hold_is_recorded_when_its_cluster_has_stopped_and_the_other_continues() {
     );
     let behind = Profile {
         applied: 8,
-        ..stopped.clone()
+        ..stopped
     };
     assert_eq!(
         lasts(&behind, &other),
         Some(false),
         "its log may have later writes"
     );
-    let old = with(held(member(3, 1, 5), 2), |details| details.inventory = None);
-    let mut mixed = inputs(&stopped, &[other, old]);
-    mixed.resolves_seeds = true;
-    assert!(matches!(checked(mixed), Decision::Hold(hold) if hold.recorded.is_none()));
 }
 
 #[test]
@@ -84,9 +80,7 @@ fn nothing_that_the_other_cluster_does_ends_a_recorded_hold() {
 #[test]
 fn inherited_writes_and_expiry_stop_no_cluster_with_writes_of_its_own() {
     let used = member(1, 1, 5);
-    let restored = with(begun(member(2, 2, 900), 900, None), |details| {
-        details.revision = 950
-    });
+    let restored = with(begun(member(2, 2, 900), 900, None), |node| node.revision = 950);
     assert_eq!(
         (lasts(&used, &restored), lasts(&restored, &used)),
         (None, Some(false))
@@ -96,7 +90,7 @@ fn inherited_writes_and_expiry_stop_no_cluster_with_writes_of_its_own() {
         (lasts(&used, &written), lasts(&written, &used)),
         (Some(false), None)
     );
-    let expired = with(member(2, 2, 4), |details| details.revision = 44);
+    let expired = with(member(2, 2, 4), |node| node.revision = 44);
     assert_eq!(
         (lasts(&used, &expired), lasts(&expired, &used)),
         (None, Some(false))
@@ -106,9 +100,9 @@ fn inherited_writes_and_expiry_stop_no_cluster_with_writes_of_its_own() {
 #[test]
 fn equal_seeds_or_an_equal_name_prove_one_deployment() {
     let node = |id: u64, seeds: &[&str], name: Option<&str>| {
-        with(member(id, id.into(), id + 1), |details| {
-            details.seeds = seeds.iter().map(ToString::to_string).collect();
-            details.cluster_name = name.map(str::to_owned);
+        with(member(id, id.into(), id + 1), |node| {
+            node.seeds = seeds.iter().map(ToString::to_string).collect();
+            node.cluster_name = name.map(str::to_owned);
         })
     };
     for (seeds, names, stops) in [
@@ -125,8 +119,8 @@ fn equal_seeds_or_an_equal_name_prove_one_deployment() {
 #[test]
 fn addresses_prove_one_deployment_only_as_an_equal_list() {
     let node = |id: u64, seeds: &[&str]| {
-        with(member(id, id.into(), id + 1), |details| {
-            details.seeds = seeds.iter().map(ToString::to_string).collect();
+        with(member(id, id.into(), id + 1), |node| {
+            node.seeds = seeds.iter().map(ToString::to_string).collect();
         })
     };
     // The seeds of this node lack its own address.
@@ -190,13 +184,11 @@ fn a_choice_needs_a_known_cluster_its_majority_and_unchanged_facts() {
     assert_eq!(work(&own, &other, 2), Ok(Work::Recover(2)));
     assert!(refusal(&own, &other, 7).contains("is unknown"));
     assert!(refusal(&own, &own, 1).contains("nothing to choose"));
-    let minority = with(other.clone(), |details| {
-        details.voters = vec![[2, 3, 4].map(seat).to_vec()]
+    let minority = with(other.clone(), |node| {
+        node.voters = vec![[2, 3, 4].map(seat).to_vec()]
     });
     assert!(refusal(&own, &minority, 2).contains("most of its voters"));
     assert_eq!(work(&own, &leaderless(minority), 2), Ok(Work::Recover(2)));
-    let old = with(other.clone(), |details| details.inventory = None);
-    assert!(refusal(&own, &old, 1).contains("upgrade"));
     assert!(refusal(&recorded(own.clone(), 2), &own, 2).contains("Start one"));
     for keep in [1, 3] {
         assert_eq!(work(&other, &chosen(), keep), Ok(Work::Begun(1)));

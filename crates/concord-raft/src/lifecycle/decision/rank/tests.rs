@@ -26,25 +26,21 @@ fn ids() -> Vec<u128> {
     ]
 }
 
-fn histories(has_old_node: bool) -> Vec<History> {
+fn histories() -> Vec<History> {
     let mut all = Vec::new();
     for id in ids() {
         for (members, is_sole_voter) in [(1, true), (2, true), (3, false)] {
-            // The last of them has inherited its writes. Expiry has raised the revision of the second.
-            for (written, revision, has_own_writes) in
-                [(1, 1, false), (5, 12, true), (9, 9, true), (20, 20, false)]
-            {
+            // The last of them has inherited its writes.
+            for (written, has_own_writes) in [(1, false), (5, true), (9, true), (20, false)] {
                 all.extend((0..4).map(|bits| History {
                     id,
                     has_writes: written > 1,
                     has_own_writes,
                     has_quorum: bits & 1 != 0,
-                    revision,
                     written,
                     members,
                     is_sole_voter,
                     seeks_other: bits & 2 != 0,
-                    has_old_node,
                 }));
             }
         }
@@ -52,9 +48,9 @@ fn histories(has_old_node: bool) -> Vec<History> {
     all
 }
 
-fn each_pair(ours: &[History], theirs: &[History], check: impl Fn(&History, &History, Relation)) {
-    for own in ours {
-        for other in theirs.iter().filter(|other| other.id != own.id) {
+fn each_pair(all: &[History], check: impl Fn(&History, &History, Relation)) {
+    for own in all {
+        for other in all.iter().filter(|other| other.id != own.id) {
             let has_same_family = own.lineage().is_related_to(other.lineage());
             for (has_same_seed, has_same_settings) in [(false, false), (false, true), (true, true)] {
                 let relation = Relation {
@@ -73,8 +69,8 @@ fn each_pair(ours: &[History], theirs: &[History], check: impl Fn(&History, &His
 
 #[test]
 fn at_most_one_history_yields_and_never_to_one_that_cannot_replace_it() {
-    let all = histories(false);
-    each_pair(&all, &all, |own, other, relation| {
+    let all = histories();
+    each_pair(&all, |own, other, relation| {
         let (stops, other_stops) = (yields(own, other, relation), yields(other, own, relation));
         let case = || format!("{own:x?} {other:x?} {relation:?}");
         assert!(!(stops && other_stops), "both yield: {}", case());
@@ -96,9 +92,9 @@ fn at_most_one_history_yields_and_never_to_one_that_cannot_replace_it() {
 
 #[test]
 fn of_two_plain_clusters_of_one_deployment_the_higher_revision_of_a_write_serves() {
-    let mut all = histories(false);
+    let mut all = histories();
     all.retain(|one| one.has_quorum && one.has_own_writes && one.lineage().origin == Origin::Formed);
-    each_pair(&all, &all, |own, other, relation| {
+    each_pair(&all, |own, other, relation| {
         if relation.has_same_settings && own.written != other.written {
             assert_eq!(yields(own, other, relation), own.written < other.written);
         }
@@ -107,56 +103,10 @@ fn of_two_plain_clusters_of_one_deployment_the_higher_revision_of_a_write_serves
 
 #[test]
 fn the_earlier_of_two_recoveries_serves_whatever_their_revisions_are() {
-    let mut all = histories(false);
+    let mut all = histories();
     all.retain(|one| one.has_quorum && one.has_own_writes && one.lineage().origin == Origin::RecoveredOnline);
     let earlier = ids()[5];
-    each_pair(&all, &all, |own, other, relation| {
+    each_pair(&all, |own, other, relation| {
         assert_eq!(yields(own, other, relation), other.id == earlier);
-    });
-}
-
-/// The decision of release 0.6.0, in the form that it has there.
-fn released(own: &History, other: &History, relation: Relation) -> bool {
-    let may_stop_for = |own: &History, other: &History| {
-        let origins = [own.lineage().origin, other.lineage().origin];
-        relation.has_same_seed
-            || (relation.has_same_family && origins.contains(&Origin::RecoveredOnline))
-            || (own.is_sole_voter && own.seeks_other && (own.members == 1 || other.members != 1))
-    };
-    let rank = |own: &History, other: &History| {
-        (
-            !may_stop_for(own, other),
-            !own.may_be_copy_of(other),
-            own.is_sibling_of(other, relation).then_some(own.id),
-            own.has_writes.then_some(own.revision),
-            Reverse((own.lineage().formed_at, own.id)),
-        )
-    };
-    if other.replaces(own, relation) {
-        true
-    } else if own.replaces(other, relation) || !may_stop_for(own, other) {
-        false
-    } else if own.has_writes != other.has_writes {
-        other.has_writes
-    } else if !(own.has_quorum && other.has_quorum) {
-        other.has_quorum && !own.has_writes
-    } else {
-        rank(own, other) < rank(other, own)
-    }
-}
-
-#[test]
-fn beside_release_0_6_exactly_one_of_two_clusters_of_one_deployment_serves() {
-    each_pair(&histories(false), &histories(true), |own, other, relation| {
-        let (stops, other_stops) = (yields(own, other, relation), released(other, own, relation));
-        let case = || format!("{own:x?} {other:x?} {relation:?}");
-        assert!(!(stops && other_stops), "both yield: {}", case());
-        // That release does not know the proof by settings, so nothing stops its empty cluster.
-        let can_stop = relation.has_same_seed || (relation.has_same_settings && other.has_writes);
-        if own.has_quorum && other.has_quorum && can_stop {
-            assert!(stops || other_stops, "both serve: {}", case());
-        }
-        // A new node in the cluster of an old one decides as that does.
-        assert_eq!(yields(other, own, relation), other_stops, "{}", case());
     });
 }

@@ -2,33 +2,29 @@
 
 use concord_core::ids::Revision;
 
-use crate::consensus::message::inventory::{Beginning, Inventory, RecordedHold};
-use crate::consensus::message::profile::{Details, Profile};
+use crate::consensus::message::inventory::{Beginning, RecordedHold};
+use crate::consensus::message::profile::Profile;
 use crate::lifecycle::assertions::check_decision;
 use crate::lifecycle::decision::{Decision, Inputs, decide};
 use crate::phase::next_start::Choice;
 
-pub(in crate::lifecycle::decision) fn with(mut node: Profile, change: impl FnOnce(&mut Details)) -> Profile {
-    change(node.details.as_mut().unwrap());
+pub(in crate::lifecycle::decision) fn with(mut node: Profile, change: impl FnOnce(&mut Profile)) -> Profile {
+    change(&mut node);
     node
 }
 
-pub(in crate::lifecycle::decision) fn inventory(details: &mut Details) -> &mut Inventory {
-    details.inventory.as_mut().unwrap()
-}
-
 pub(in crate::lifecycle::decision) fn held(node: Profile, other: u128) -> Profile {
-    with(node, |details| {
-        details.is_held = true;
-        details.findings.as_mut().unwrap().yields_to = Some(other);
+    with(node, |node| {
+        node.is_held = true;
+        node.yields_to = Some(other);
     })
 }
 
 pub(in crate::lifecycle::decision) fn recorded(node: Profile, other: u128) -> Profile {
     let revision = Revision::new(1);
-    with(node, |details| {
-        details.is_held = true;
-        inventory(details).hold = Some(RecordedHold { other, revision });
+    with(node, |node| {
+        node.is_held = true;
+        node.hold = Some(RecordedHold { other, revision });
     })
 }
 
@@ -38,11 +34,11 @@ pub(in crate::lifecycle::decision) fn begun(node: Profile, revision: u64, choice
         revision: Revision::new(revision),
         choice,
     };
-    with(node, |details| inventory(details).beginning = Some(beginning))
+    with(node, |node| node.recorded_beginning = Some(beginning))
 }
 
 pub(in crate::lifecycle::decision) fn checked(mut inputs: Inputs) -> Decision {
-    inputs.is_held = inputs.own.is_held();
+    inputs.is_held = inputs.own.is_held;
     let decision = decide(&inputs);
     assert_eq!(check_decision(&inputs, &decision), Ok(()), "{decision:?}");
     decision

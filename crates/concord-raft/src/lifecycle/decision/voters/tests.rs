@@ -153,7 +153,7 @@ fn without_a_number_every_member_votes() {
 }
 
 #[test]
-fn beside_an_older_release_no_voter_is_demoted() {
+fn without_a_membership_record_no_voter_is_demoted() {
     for (members, end) in [
         ("V Vs V9 L", "123/4"),
         ("V V V V L999", "1234/5"),
