@@ -35,7 +35,8 @@ pub struct NodeConfig {
     pub host: Host,
     /// Receives events about the work of the node. None by default, which costs nothing.
     pub observer: Option<Arc<dyn Observer>>,
-    /// Limits the machine version that the node claims to support, to simulate the binary of an older release.
+    /// Limits the machine version that the node claims to support, to simulate the rules of an older release. The node
+    /// still sends the messages of this release.
     #[cfg(any(test, feature = "test-util"))]
     pub machine_upto: Option<MachineVersion>,
 }

@@ -14,15 +14,12 @@ use std::time::Duration;
 
 use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
-use concord_core::version::MachineVersion;
 use openraft::raft::TransferLeaderRequest;
 
 use crate::consensus::engine::Engine;
 use crate::ports::{PeerAddress, Transport};
 use crate::types::Vote;
 
-/// In a cluster of this machine version, no member has release 0.1. Reads on a leader of that release rely on the lease.
-const SINCE: MachineVersion = MachineVersion::new(3);
 /// How often a node asks whether the process has ended. A system that ends a process may close its connections before
 /// its listener.
 const LOOKS: usize = 3;
@@ -33,9 +30,6 @@ const TURN: Duration = Duration::from_millis(50);
 
 /// Elects a new leader if `peer`, whose append stream has ended, leads and its process has ended.
 pub(crate) async fn after_stream<M: Machine>(engine: &Engine<M>, transport: &dyn Transport, peer: NodeId) {
-    if engine.cluster_version().version < SINCE {
-        return;
-    }
     let Some(vote) = leadership(engine, peer) else {
         return;
     };

@@ -627,7 +627,7 @@ pub(crate) async fn is_running(transport: &dyn Transport, member: NodeId, peer: 
     matches!(answer, Ok(Ok(found)) if (found.node.node_id, found.node.peer.store_id) == (member, peer.store_id))
 }
 
-/// Asks a member which ids were removed. This uses the join request, which exists since the first release: a member
+/// Asks a member which ids were removed. This uses the join request: a member
 /// that sends it gets the same answer as a new node, and nothing changes. Returns `None` if there is no answer.
 pub(crate) async fn ask_removed(
     transport: &dyn Transport,
@@ -641,7 +641,7 @@ pub(crate) async fn ask_removed(
 }
 
 /// Asks a member that does not lead to report this node's new address to the leader. This uses the join request too:
-/// members of all releases pass it on to the leader, which only changes the address if the sender is a member.
+/// the member passes it on to the leader, which only changes the address if the sender is a member.
 pub(crate) async fn announce_through(
     transport: &dyn Transport,
     address: &str,

@@ -23,7 +23,6 @@ mod removed;
 mod replica;
 
 pub(crate) use leader::{invitation, lag_of};
-pub(crate) use replica::REPLICAS_SINCE;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

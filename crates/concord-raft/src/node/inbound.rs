@@ -129,7 +129,9 @@ impl<M: Machine> Server<M> {
             self.formation.seat(),
             bootstrap::ANSWER_TIMEOUT,
         );
-        let node = asked.await.map_err(|reason| Refusal::for_now(reason.to_string()))?;
+        let node = asked
+            .await
+            .map_err(|reason| Refusal::for_now(reason.to_string()))?;
         if node.is_of(seat) && node.cluster_name.as_deref() == Some(name) {
             return Ok(());
         }
@@ -359,9 +361,6 @@ impl<M: Machine> Server<M> {
             return Err(Refusal::for_now("this node belongs to no cluster yet"));
         }
         self.check_admitted(&join.joiner).await?;
-        if join.joiner.peer.is_replica() {
-            self.members.check_all_know_replicas().map_err(Refusal::for_now)?;
-        }
         let change = self.members.change(MembershipChange::Admit(join.joiner));
         let mut change = std::pin::pin!(change);
         let mut added = tokio::time::timeout(bootstrap::CALL_TIMEOUT * 4 / 5, &mut change).await;
@@ -395,11 +394,11 @@ impl<M: Machine> Server<M> {
                 ..refusal
             })?;
         } else if !self.members.can_rejoin() {
-            return Err(Refusal::for_now("that needs release 0.4.0 on all members"));
+            return Err(Refusal::for_now(
+                "that needs machine version 5, for which all members must answer",
+            ));
         }
         self.check_admitted(&request.seat).await?;
-        let is_known = self.members.check_all_take_back(node).await;
-        is_known.map_err(Refusal::for_now)?;
         // The node asks again, so it need not wait long for the reason why there is no answer.
         let change = self.members.change(MembershipChange::TakeBack(request));
         match tokio::time::timeout(bootstrap::CALL_TIMEOUT * 4 / 5, change).await {

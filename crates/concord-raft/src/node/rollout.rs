@@ -132,16 +132,9 @@ impl<M: Machine> Inner<M> {
 
     /// Returns whether the cluster is new, and has yet to leave the first machine version.
     pub(super) fn expects_first_upgrade(&self) -> bool {
-        let versions = &self.engine.versions;
-        let is_older = |id: &u64| {
-            versions
-                .of(*id)
-                .is_some_and(|known| known.machine == MachineVersion::BASE)
-        };
-        versions.own().machine > MachineVersion::BASE
+        self.engine.versions.own().machine > MachineVersion::BASE
             && self.engine.cluster_version().version == MachineVersion::BASE
             && self.is_new()
-            && !self.others().keys().any(is_older)
     }
 
     /// Delays the first writes of a cluster until its first upgrade. Otherwise they would be applied by the oldest rules,
@@ -204,6 +197,10 @@ impl<M: Machine> Inner<M> {
     async fn ask_others(&self) -> Option<MachineVersion> {
         let others = self.others();
         let answers = self.ask(&others).await;
+        // The life cycle refuses an old member, but does not survey by itself while the cluster has a leader.
+        if answers.values().any(VersionsKnown::is_old_peer) {
+            self.server.driver.request_round();
+        }
         let ids: BTreeSet<u64> = others.keys().copied().collect();
         let counts =
             |(id, peer): &(&u64, &Peer)| answers.contains_key(id) || !self.is_lost_replica(**id, peer);

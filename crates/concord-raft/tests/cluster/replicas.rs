@@ -196,7 +196,7 @@ async fn a_bound_on_staleness_holds_on_an_idle_cluster_and_fails_behind_a_depose
 #[tokio::test(start_paused = true)]
 async fn a_dead_replica_holds_an_upgrade_back_for_a_minute() {
     let mut cluster = Cluster::new(1);
-    cluster.nodes[0].config.machine_upto = Some(MachineVersion::BASE);
+    cluster.nodes[0].config.machine_upto = Some(MachineVersion::EIGHTH);
     cluster.form_all().await;
     let n = add_replicas(&mut cluster, 1).await;
     cluster.stop(0).await;
@@ -206,30 +206,11 @@ async fn a_dead_replica_holds_an_upgrade_back_for_a_minute() {
     pass(65 * SECOND).await;
     cluster.crash(n).await;
     pass(55 * SECOND).await;
-    assert_eq!(version(&cluster), MachineVersion::BASE);
+    assert_eq!(version(&cluster), MachineVersion::EIGHTH);
     pass(10 * SECOND).await;
     assert_eq!(version(&cluster), Store::NEWEST);
     cluster.start(n).await.unwrap();
     cluster
         .until(n, "stopped", |status| status.stopped.is_some())
         .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_replica_waits_while_a_member_has_an_earlier_release() {
-    let mut cluster = Cluster::new(3);
-    cluster.nodes[2].config.machine_upto = Some(MachineVersion::BASE);
-    cluster.form_all().await;
-    let n = cluster.add_replica();
-    cluster.start(n).await.unwrap();
-    for (through, reason) in [(0, "needs machine version 4"), (2, "knows no read replicas")] {
-        let mode = StartMode::Join(cluster.nodes[through].address.clone());
-        assert!(
-            tokio::time::timeout(SECOND, cluster.node(n).form(mode))
-                .await
-                .is_err()
-        );
-        let unready = cluster.node(n).status().unready.unwrap();
-        assert!(unready.contains(reason), "{unready}");
-    }
 }

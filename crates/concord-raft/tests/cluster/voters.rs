@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use concord_core::version::MachineVersion;
 use concord_raft::config::VoterSettings;
 use concord_raft::sim_disk::SimDisk;
 use concord_raft::{NodeStatus, StartMode, StopReason};
@@ -293,24 +292,4 @@ async fn members_leave_at_once_down_to_one_node() {
         cluster.put(4, "k", "v").await;
         assert_eq!(fleet.status().await.members.len(), 1);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_new_node_asks_a_leader_of_an_older_release_for_its_vote() {
-    let mut fleet = Fleet::new(Some(3), 0).await;
-    let old = fleet.cluster.add_node();
-    fleet.cluster.nodes[old].config.machine_upto = Some(MachineVersion::FOURTH);
-    fleet.start(old).await;
-    for _ in 0..3 {
-        fleet.add().await;
-    }
-    pass(3 * SECOND).await;
-    assert_eq!(fleet.voters().await.len(), 4);
-    assert!(fleet.cluster.node(1).set_voters(Some(3)).await.is_err());
-
-    fleet.stop(&[old], Some(1)).await;
-    fleet.cluster.nodes[old].config.machine_upto = None;
-    fleet.start(old).await;
-    pass(5 * SECOND).await;
-    assert_eq!(fleet.voters().await.len(), 3);
 }

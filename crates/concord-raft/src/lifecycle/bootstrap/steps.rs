@@ -9,10 +9,9 @@ use openraft::errors::{InitializeError, RaftError};
 
 use super::{Formation, Setback, promise};
 use crate::cluster_id::{self, Origin};
-use crate::consensus::message::admin::{Join, Joined, PromiseRequest, Return, Seat, VersionsKnown};
+use crate::consensus::message::admin::{Join, Joined, PromiseRequest, Return, Seat};
 use crate::consensus::message::{self, Cause, Empty, Kind};
 use crate::lifecycle::decision::{Inputs, Place, Step, reasons};
-use crate::lifecycle::membership::REPLICAS_SINCE;
 use crate::limits::SUGGESTIONS_ASKED_MAX;
 use crate::phase::Phase;
 use crate::ports::PeerAddress;
@@ -129,42 +128,14 @@ impl<M: Machine> Formation<M> {
     }
 
     async fn enter_through(&self, member: &PeerAddress, request: Bytes) -> Result<(), Setback> {
-        let address = &member.address;
-        if self.is_replica() && message::kind_of(&request) == Ok(Kind::Join) {
-            self.check_knows_replicas(member).await?;
-        }
         let _joining = self
             .engine
             .lifecycle
             .enter_briefly(Phase::Entering, Phase::Joining);
-        let joined: Joined = match self.ask(address, member.node_id, request).await {
-            Err(Setback::Refused(refusal)) if refusal.cause == Cause::UnknownKind => {
-                return Err(Setback::Wait(format!(
-                    "{address} has a release before 0.3.0. Upgrade it"
-                )));
-            }
-            answer => answer?,
-        };
+        let joined: Joined = self.ask(&member.address, member.node_id, request).await?;
         let noted = self.note_removed(joined.removed).await;
         noted.map_err(|error| Setback::Wait(error.to_string()))?;
         self.belong(joined.cluster_id).await.map_err(Setback::refused)
-    }
-
-    /// Waits while a member has a release that would take a replica for an ordinary learner. A later release checks the
-    /// other members.
-    async fn check_knows_replicas(&self, member: &PeerAddress) -> Result<(), Setback> {
-        let (own, address) = (self.engine.versions.own(), &member.address);
-        let asked = self.ask::<VersionsKnown>(address, member.node_id, message::encode(Kind::Versions, own));
-        match asked.await {
-            Ok(known) if known.machine >= REPLICAS_SINCE.min(own.machine) => Ok(()),
-            Err(Setback::Refused(refusal)) if refusal.cause != Cause::UnknownKind => {
-                Err(Setback::Refused(refusal))
-            }
-            Ok(_) | Err(Setback::Refused(_)) => Err(Setback::Wait(format!(
-                "{address} has a release before 0.3.0, which knows no read replicas. Upgrade it"
-            ))),
-            Err(wait) => Err(wait),
-        }
     }
 
     /// Forms the cluster with these founders, which include this node.

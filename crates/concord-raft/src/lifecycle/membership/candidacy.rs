@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
-use concord_core::version::MachineVersion;
 use tokio::time::{Instant, timeout};
 
 use super::{CHANGE_TIMEOUT, Members};
@@ -16,8 +15,6 @@ use crate::config::VoterSettings;
 use crate::consensus::interface::Consensus;
 use crate::consensus::message::admin::{Candidacy, MembershipChange, VersionsKnown};
 use crate::error::MembershipError;
-pub(super) use crate::lifecycle::decision::voters::TAKE_OVER_AFTER;
-use crate::lifecycle::decision::voters::{Step, plan};
 use crate::limits::READY_LAG_MAX;
 use crate::storage::removed_ids::Record;
 
@@ -35,11 +32,6 @@ pub(crate) struct Own {
     pub(crate) capacity_bytes: Option<u64>,
     /// How many calls have announced that the node stops or leaves.
     pub(crate) stops: u32,
-}
-
-/// Returns whether the leaders of a release choose the voters. Under earlier ones, each learner asks for its vote.
-pub(super) fn leader_chooses<M: Machine>(known: MachineVersion) -> bool {
-    known >= MachineVersion::FIFTH.min(M::NEWEST)
 }
 
 impl<M: Machine> Members<M> {
@@ -112,7 +104,7 @@ impl<M: Machine> Members<M> {
         let setting = self.own.lock().settings.voters;
         if let Some(setting) = setting.filter(|_| count > 0 && setting != wanted) {
             let why = match record {
-                None => "all members must answer, and have release 0.4.0",
+                None => "it needs machine version 5, for which all members must answer",
                 Some(record) if record.adopted == Some(setting) => {
                     "`concord cluster voters` has changed the number"
                 }
@@ -174,37 +166,7 @@ impl<M: Machine> Members<M> {
                     tracing::warn!("{obstacle}");
                 }
                 logged = obstacles;
-                self.ask_older_leader().await;
             }
-        }
-    }
-
-    /// Plans in place of a leader that has an earlier release, and asks it for the step that gives this node a vote.
-    async fn ask_older_leader(&self) {
-        let (own, versions) = (self.engine.node_id, &self.engine.versions);
-        let leader = self
-            .engine
-            .metrics()
-            .current_leader
-            .and_then(|id| versions.of(id));
-        if leader.is_none_or(|known| leader_chooses::<M>(known.machine)) {
-            return;
-        }
-        let voters = self.engine.membership().voter_ids().collect();
-        let answers = self.ask_members(voters).await;
-        let mut cluster = self.facts(&answers);
-        // That leader knows no number of voters, and removes dead members itself.
-        (cluster.wanted, cluster.remove_dead_after) = (None, None);
-        let change = match plan(&cluster) {
-            Some(Step::Promote(_)) => MembershipChange::Promote(own),
-            Some(Step::Remove {
-                member,
-                successor: Some(new),
-            }) => MembershipChange::Replace { old: member, new },
-            Some(_) | None => return,
-        };
-        if let Err(error) = self.change(change).await {
-            tracing::debug!(%error, "not a voter yet");
         }
     }
 

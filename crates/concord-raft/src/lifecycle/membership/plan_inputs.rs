@@ -140,15 +140,12 @@ impl<M: Machine> Members<M> {
                 && lag_of(metrics, node) <= PROMOTE_LAG_MAX
                 && !self.is_exchanged(node));
         let is_too_small = stated.is_some_and(|stated| self.too_small(node, stated.capacity_bytes).is_some());
-        let is_ready = |stated: &Candidacy| stated.is_ready && !is_too_small;
-        let condition = if answer.is_none() || stated.is_some_and(|stated| stated.store_id != peer.store_id) {
-            Condition::Silent
-        } else if stated.is_some_and(|stated| stated.is_stopping) {
-            Condition::Stopping
-        } else if keeps_up && stated.is_none_or(is_ready) {
-            Condition::Fit
-        } else {
-            Condition::Unfit
+        let condition = match stated {
+            None => Condition::Silent,
+            Some(stated) if stated.store_id != peer.store_id => Condition::Silent,
+            Some(stated) if stated.is_stopping => Condition::Stopping,
+            Some(stated) if keeps_up && stated.is_ready && !is_too_small => Condition::Fit,
+            Some(_) => Condition::Unfit,
         };
         let unanswered = self.engine.versions.unanswered_for(id);
         let silence = if leads {

@@ -18,7 +18,6 @@ use futures::FutureExt;
 use openraft::{ChangeMembers, ServerState};
 use tokio::time::{Instant, timeout};
 
-use super::candidacy::leader_chooses;
 use super::leader::invalid;
 use super::plan_inputs::Answers;
 use super::{ATTEMPT_TIMEOUT, Members};
@@ -38,7 +37,7 @@ impl<M: Machine> Members<M> {
         tokio::select! {
             biased;
             _ = self.engine.stop.stopped() => {}
-            () = self.review().boxed(), if leader_chooses::<M>(self.engine.versions.own().machine) => {}
+            () = self.review().boxed() => {}
             () = self.stand_by().boxed() => {}
         }
     }

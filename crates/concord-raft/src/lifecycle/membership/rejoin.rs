@@ -18,18 +18,16 @@ use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use concord_core::version::MachineVersion;
 use futures::FutureExt;
-use futures::future::join_all;
 use openraft::raft::{Precondition, VoteRequest};
 use openraft::{ChangeMembers, Instant};
 
-use super::candidacy::TAKE_OVER_AFTER;
 use super::leader::invalid;
 use super::{Members, replica};
 use crate::consensus::message::admin::{MembershipAnswer, Return};
-use crate::consensus::versions;
 use crate::error::MembershipError;
 use crate::generation;
 use crate::lifecycle::bootstrap;
+use crate::lifecycle::decision::voters::TAKE_OVER_AFTER;
 use crate::limits;
 use crate::mutants::mutant;
 use crate::types::{
@@ -37,33 +35,7 @@ use crate::types::{
 };
 
 impl<M: Machine> Members<M> {
-    /// Returns why the members cannot take this node back yet, if one of them may have an earlier release. Such a member
-    /// could not reach the node.
-    pub(crate) async fn check_all_take_back(&self, node: NodeId) -> Result<(), String> {
-        let needed = MachineVersion::FOURTH.min(M::NEWEST);
-        if self.engine.cluster_version().version >= needed {
-            return Ok(());
-        }
-        let (own, membership) = (self.engine.versions.own(), self.engine.membership());
-        let others = membership.nodes().filter(|(id, _)| **id != node.get());
-        let asked = others.map(|(id, peer)| async move {
-            let member = NodeId::new(*id);
-            let known = if member == self.engine.node_id {
-                Some(own.clone())
-            } else {
-                versions::ask(&*self.transport, member, peer, own).await
-            };
-            known.is_none_or(|known| known.machine < needed).then_some(member)
-        });
-        match join_all(asked).await.into_iter().flatten().next() {
-            None => Ok(()),
-            Some(member) => Err(format!(
-                "node {member} has a release before 0.3.0, or does not answer. Upgrade or start it"
-            )),
-        }
-    }
-
-    /// Returns whether all members accept a node that has joined again after its removal.
+    /// Returns whether the machine version of the cluster lets a node join again after its removal.
     pub(crate) fn can_rejoin(&self) -> bool {
         self.engine.cluster_version().version >= MachineVersion::FIFTH
     }
