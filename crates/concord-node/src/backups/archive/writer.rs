@@ -370,7 +370,7 @@ impl Writer {
 
     /// Writes the entries up to a state.
     async fn append(&mut self, writer: NodeId, state: &Cut) -> Result<Option<Obstacle>, Error> {
-        // Members of release 0.3 cannot read a part with a link.
+        // Parts have links from machine version 5 on, so that the release of an earlier version can read its archive.
         let links = state.version >= MachineVersion::FIFTH;
         let (upto, mut is_current) = (state.mark, self.is_current);
         while let Some((series, end)) = self.end.filter(|(_, end)| end.index < upto.index) {

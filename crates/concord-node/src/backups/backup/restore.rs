@@ -357,13 +357,13 @@ fn not_empty() -> Error {
 }
 
 /// Waits a moment for the machine version from which a restore keeps locks. During an upgrade, the restore follows the
-/// rules of the older members.
+/// rules of the older version.
 async fn wait_for_kept_locks(ours: impl Fn() -> MachineVersion) {
     let deadline = Instant::now() + UPGRADE_PATIENCE;
     while ours() < MachineVersion::FOURTH {
         if Instant::now() >= deadline {
             tracing::warn!(
-                "some members run a release before 0.3.0, so this restore replaces leases and locks by those of the \
+                "the cluster has a machine version before 4, so this restore replaces leases and locks by those of the \
                  backup: restart the clients that hold locks"
             );
             return;

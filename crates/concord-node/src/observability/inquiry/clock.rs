@@ -1,6 +1,4 @@
 //! Reads the clocks of other members: that of the leader for jobs, and all of them for the health check.
-//!
-//! Release 0.6 does not know this question.
 
 use std::time::Duration;
 
@@ -9,7 +7,6 @@ use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::wire_structs;
 use tokio::time::Instant;
 
-use super::health::is_older;
 use super::{Question, ask};
 use crate::error::{Error, ErrorKind};
 use crate::lifecycle::local::LocalNode;
@@ -74,10 +71,10 @@ impl LocalNode {
         let status = service.node().status();
         let mut members = status.members.iter();
         let leader = members.find(|member| Some(member.node_id) == status.leader)?;
-        match ask::<Clocks>(self, leader, &Question::Clocks, timeout).await {
-            Ok(clocks) => clocks.leads.then_some(clocks.wall),
-            Err(error) => is_older(&error).then(|| service.wall_clock()),
-        }
+        let clocks = ask::<Clocks>(self, leader, &Question::Clocks, timeout)
+            .await
+            .ok()?;
+        clocks.leads.then_some(clocks.wall)
     }
 }
 

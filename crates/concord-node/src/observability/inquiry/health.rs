@@ -35,7 +35,6 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 use tokio::time::Instant;
 
-pub(super) use self::checks::is_older;
 use self::choice::Choice;
 pub(super) use self::choice::choice;
 use self::recovery::Recovery;

@@ -13,7 +13,6 @@ use concord_raft::inquiry::InquiryError;
 use super::HealthLevel::{self, Warning};
 use super::{Choice, Clocks, HealthFinding, OtherCluster, Recovery, Trials, Vitals};
 use crate::lifecycle::local::comparisons::Comparison;
-use crate::observability::inquiry::UNKNOWN_QUESTION;
 use crate::observability::metrics::Queues;
 
 /// How many members a finding names as not checked.
@@ -260,15 +259,10 @@ impl Cluster {
 
     /// Returns what to do about the members that have not given all answers.
     pub(super) fn unchecked_advice(&self) -> String {
-        let mut trials = self.trials.iter();
-        match trials.find(|(_, answer)| answer.as_ref().is_err_and(is_older)) {
-            Some((member, _)) => format!(
-                "finish the upgrade: node {} runs an older release",
-                member.node_id
-            ),
-            None if self.answered().count() < self.members.len() => "see the check members".to_owned(),
-            None => "ask again; if this lasts, check the load and the network of the members".to_owned(),
+        if self.answered().count() < self.members.len() {
+            return "see the check members".to_owned();
         }
+        "ask again; if this lasts, check the load and the network of the members".to_owned()
     }
 
     /// Names the members that have not given what a check needs.
@@ -305,15 +299,6 @@ impl Cluster {
     pub(super) fn trials_of(&self, id: NodeId) -> Option<&Trials> {
         self.tried()
             .find_map(|(member, trials)| (member.node_id == id).then_some(trials))
-    }
-}
-
-/// Returns whether a member has not answered because its release does not know the question.
-pub(in crate::observability::inquiry) fn is_older(error: &InquiryError) -> bool {
-    match error {
-        InquiryError::Older => true,
-        InquiryError::Refused(reason) => reason.contains(UNKNOWN_QUESTION),
-        InquiryError::Silent(_) => false,
     }
 }
 

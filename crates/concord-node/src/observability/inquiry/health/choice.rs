@@ -14,7 +14,7 @@ const FINISH: &str = "repeat `concord cluster choose`, which finishes it. No tim
 const EXPORT: &str = "export its data if you need it, and then delete the folder: see \"What the choice does\" in \
                       docs/operations/outage.md";
 
-/// The answer of one member. Release 0.7 does not know this question.
+/// The answer of one member.
 #[derive(Clone, Debug)]
 pub(in crate::observability::inquiry) struct Choice {
     /// Whether it serves no client until a choice has finished.

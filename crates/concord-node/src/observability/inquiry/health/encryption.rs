@@ -10,7 +10,7 @@ use concord_raft::inquiry::InquiryError;
 use concord_raft::{MemberStatus, StorageError};
 
 use super::HealthLevel::{Degraded, Warning};
-use super::checks::{Check, Cluster, is_older};
+use super::checks::{Check, Cluster};
 use super::trials::{ALWAYS, Trials, Tried, blocking};
 use crate::backups::key_file;
 use crate::lifecycle::local::LocalNode;
@@ -48,24 +48,17 @@ pub(super) enum KeyFile {
     Absent,
     /// The ids of the keys, and whether the file is in the directory of the backups.
     Read(Tried<(Vec<String>, bool)>),
-    /// Release 0.5 does not read the file.
-    Unreported,
 }
 
-/// It ends the answer of a member, so that release 0.5 ignores it.
 impl Wire for KeyFile {
     fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Absent => None::<()>.write(out),
             Self::Read(found) => Some(found.clone()).write(out),
-            Self::Unreported => {}
         }
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        if input.end().is_ok() {
-            return Ok(Self::Unreported);
-        }
         Ok(Option::read(input)?.map_or(Self::Absent, Self::Read))
     }
 }
@@ -162,19 +155,10 @@ fn check_members(members: &[(MemberStatus, Result<Trials, InquiryError>)], check
     }
     let writing = writing_keys(answers());
     for (member, answer) in members {
-        match answer {
-            Ok(answer) => {
-                check_key_file(check, member, answer);
-                check_member(check, member, &answer.encryption, &writing);
-            }
-            Err(error) if is_older(error) => check.add_of(
-                member,
-                Degraded,
-                "runs a release without encryption, and can write plain backups",
-                "upgrade it, and give it the keys",
-            ),
-            // The check `members` reports it.
-            Err(_) => {}
+        // The check `members` reports a member that has not answered.
+        if let Ok(answer) = answer {
+            check_key_file(check, member, answer);
+            check_member(check, member, &answer.encryption, &writing);
         }
     }
     let most = answers().map(|answer| &answer.used).max_by_key(|used| used.len());
@@ -208,11 +192,7 @@ fn check_key_file(check: &mut Check, member: &MemberStatus, answer: &Trials) {
     let Encryption { keys, used, .. } = &answer.encryption;
     let found = match &answer.key_file {
         KeyFile::Read(found) => check.finished(member, found.as_ref()),
-        KeyFile::Unreported if !keys.is_empty() => {
-            let message = "runs an older release, which does not check its key file";
-            return check.add_of(member, Warning, message, "finish the upgrade");
-        }
-        KeyFile::Absent | KeyFile::Unreported => None,
+        KeyFile::Absent => None,
     };
     match found {
         Some(Ok((in_file, is_among_backups))) => {
@@ -284,7 +264,6 @@ mod tests {
     use concord_core::ids::NodeId;
 
     use super::*;
-    use crate::observability::inquiry::UNKNOWN_QUESTION;
 
     fn with(keys: &[&str]) -> Result<Trials, InquiryError> {
         let encryption = Encryption {
@@ -310,17 +289,15 @@ mod tests {
 
     #[test]
     fn a_member_is_named_only_if_it_lacks_a_key_that_another_one_uses() {
-        let older = || Err(InquiryError::Refused(UNKNOWN_QUESTION.to_owned()));
-        assert_eq!(said(vec![with(&[]), older()]), [""; 0]);
+        assert_eq!(said(vec![with(&[]), with(&[])]), [""; 0]);
         let silent = Err(InquiryError::Silent("timeout".to_owned()));
         let rotating = said(vec![with(&["a", "b"]), with(&["b", "a"]), silent]);
         assert_eq!(rotating, ["ok: backups will be encrypted; there is no file yet"]);
         assert_eq!(
-            said(vec![with(&["b", "a"]), with(&["a"]), with(&[]), older()]),
+            said(vec![with(&["b", "a"]), with(&["a"]), with(&[])]),
             [
                 "warning: node 2 lacks the key b, with which another member encrypts",
                 "warning: node 3 has no encryption key, and writes plain files until its place has an encrypted one",
-                "degraded: node 4 runs a release without encryption, and can write plain backups",
             ]
         );
     }
@@ -357,12 +334,5 @@ mod tests {
             let said = said(vec![Ok(answer)]);
             assert!(said.len() == 1 && said[0].starts_with(&expected), "{said:?}");
         }
-    }
-
-    #[test]
-    fn an_answer_without_a_key_file_at_its_end_is_read_and_is_not_ok() {
-        let bytes = with(&["a"]).unwrap().to_wire();
-        let released = Trials::from_wire(&bytes.slice(..bytes.len() - 1)).unwrap();
-        assert!(said(vec![Ok(released)])[0].starts_with("warning: node 1 runs an older release"));
     }
 }

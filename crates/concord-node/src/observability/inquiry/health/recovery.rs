@@ -1,4 +1,4 @@
-//! What a member knows about a restore from its archive. Release 0.3 does not know this question.
+//! What a member knows about a restore from its archive.
 
 use concord_core::Store;
 use concord_core::machine::Machine as _;

@@ -554,21 +554,15 @@ fn only_a_voter_that_passes_its_trials_may_replace_another_one() {
 
 #[test]
 fn a_silent_member_is_the_only_primary_finding_and_no_release_is_blamed() {
-    let findings = |error: InquiryError, has_vitals: bool| {
-        let mut cluster = healthy();
-        cluster.trials[2].1 = Err(error.clone());
-        if !has_vitals {
-            cluster.members[2].1 = Err(error);
-            cluster.comparison = Some(compared([7, 7, 0, 7]));
-        }
-        cluster.findings()
-    };
-    let silent = findings(InquiryError::Silent("refused".to_owned()), false);
+    let error = InquiryError::Silent("refused".to_owned());
+    let mut cluster = healthy();
+    cluster.trials[2].1 = Err(error.clone());
+    cluster.members[2].1 = Err(error);
+    cluster.comparison = Some(compared([7, 7, 0, 7]));
+    let silent = cluster.findings();
     let primary = silent
         .iter()
         .filter(|found| found.level != HealthLevel::Ok && !found.is_secondary);
     assert_eq!(primary.map(|found| found.check).collect::<Vec<_>>(), ["members"]);
     assert!(!format!("{silent:?}").contains("release"), "{silent:?}");
-    let older = findings(InquiryError::Older, true);
-    assert!(format!("{older:?}").contains("node 3 runs an older release"));
 }

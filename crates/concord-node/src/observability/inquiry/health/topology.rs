@@ -12,7 +12,7 @@ use crate::lifecycle::local::LocalNode;
 const CHOOSE: &str = "compare their data, and keep one with `concord cluster choose`. The one that serves need not be the \
                       right one: see \"Two clusters\" in docs/operations/outage.md";
 
-/// Another cluster that a member has found. Release 0.4 does not know the question for these.
+/// Another cluster that a member has found.
 #[derive(Clone, Debug)]
 pub(in crate::observability::inquiry) struct OtherCluster {
     /// In hexadecimal digits.

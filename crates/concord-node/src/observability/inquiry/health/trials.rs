@@ -1,4 +1,4 @@
-//! What a member tries for a health check (ADR 93). Release 0.4 does not know this question.
+//! What a member tries for a health check (ADR 93).
 //!
 //! No trial changes a revision. Each result is `None` if its trial has not ended in time.
 
