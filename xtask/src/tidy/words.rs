@@ -6,7 +6,7 @@ use super::source::{Finding, Tree};
 
 /// The pages for users.
 const MANUAL: [&str; 3] = ["docs/guide/", "docs/operations/", "docs/reference/"];
-const MANUAL_WORDS_MAX: usize = 110_000;
+const MANUAL_WORDS_MAX: usize = 90_000;
 
 /// The pages for contributors.
 const INTERNALS: [&str; 2] = ["docs/internals/", "docs/adr/"];
