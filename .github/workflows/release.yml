@@ -34,6 +34,20 @@ jobs:
       contents: read
     uses: ./.github/workflows/test.yml # zizmor: ignore[self-repository] actionlint knows only this form
 
+  advisories:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo install --locked cargo-deny@0.22.3
+      - run: cargo deny check advisories
+
   build:
     needs: version
     strategy:
@@ -102,7 +116,7 @@ jobs:
 
   # Every job that publishes waits for this one, and so for all tests.
   collect:
-    needs: [version, test, build, site]
+    needs: [version, test, advisories, build, site]
     runs-on: ubuntu-24.04
     permissions:
       contents: read

@@ -1,5 +1,4 @@
-//! Licences: each package must offer one that is on the list (the same list as in
-//! `deny.toml`).
+//! Licences: each package must offer one that is on the list.
 
 use super::graph::Graph;
 
