@@ -41,6 +41,11 @@ pub(super) const PARTS: &[Part] = &[
         "python3 git tar",
     ),
     part(
+        "regressions",
+        "system-tests/regressions/run.py OLD_CHECKOUT OLD NEW",
+        "python3 git tar",
+    ),
+    part(
         "celery-suites",
         "system-tests/celery/run NEW suites",
         "python3 redis-server unshare ip",

@@ -1,0 +1,99 @@
+#!/usr/bin/env python3
+"""Runs the regression tests with the last release and with this one. See system-tests/README.md."""
+
+import argparse
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+SCRIPTS = Path(__file__).resolve().with_name("test_scripts.py")
+CHECKOUT = SCRIPTS.parents[2]
+# These tests of `python/tests` need no interface that the last release lacks.
+PYTHON_TESTS = [
+    "test_stamps.py::test_a_loop_that_computes_between_its_hits_keeps_its_lock_and_lets_timers_run",
+    "test_stamps.py::test_a_greenlet_that_computes_between_its_hits_lets_timers_run",
+    "test_aio.py::test_a_small_get_does_not_wait_for_the_large_values_of_others",
+    "test_recipes.py::test_a_holder_notices_that_a_restore_has_changed_its_token",
+    "test_servers.py::test_a_watch_and_a_waiter_report_a_lost_quorum_and_continue_where_they_were",
+    "test_outages.py::test_a_watch_and_a_limiter_leave_a_node_that_is_not_ready",
+    "test_credentials.py::test_a_watch_reports_its_expired_certificate_and_continues_with_the_renewed_one",
+    "test_credentials.py::test_a_relative_directory_stays_the_same_after_a_change_of_the_working_directory",
+    "test_django_cache.py::test_set_many_says_whether_it_has_written_a_part",
+    "test_celery.py::test_a_worker_that_has_lost_its_lease_reconnects_and_later_stops_quietly",
+]
+# The exit codes of pytest. Any other one means that it has not found or not imported the test.
+OUTCOMES = {0: "passed", 1: "failed"}
+# Most tests wait, for example for the end of a lease.
+TESTS_AT_ONCE = 3
+
+
+def all_tests() -> list[str]:
+    scripts = re.findall(r"^def (test_\w+)", SCRIPTS.read_text(), re.MULTILINE)
+    return PYTHON_TESTS + [f"{SCRIPTS.name}::{name}" for name in scripts]
+
+
+def install_tools(folder: Path) -> Path:
+    """Returns an interpreter that has the tools of the tests, and neither the package nor the program."""
+    subprocess.run([sys.executable, "-m", "venv", folder], check=True)
+    python = folder / "bin/python"
+    pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
+    subprocess.run([*pip, "--requirement", CHECKOUT / "python/requirements-test.txt"], check=True)
+    return python
+
+
+def assemble(folder: Path, checkout: Path, program: Path) -> None:
+    """Puts the package and the program of one release beside the present tests."""
+    shutil.copytree(checkout / "python/src", folder / "src")
+    shutil.copy(checkout / "python/pyproject.toml", folder)
+    (folder / "bin").mkdir()
+    (folder / "bin/concord").symlink_to(program.resolve(strict=True))
+    shutil.copytree(CHECKOUT / "python/tests", folder / "tests", ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(SCRIPTS, folder / "tests")
+
+
+def run_test(python: Path, folder: Path, test: str) -> str:
+    """Gives the test a pytest of its own, because a file that cannot be imported ends the whole run."""
+    variables = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "PYTEST"))}
+    variables["PATH"] = f"{folder / 'bin'}{os.pathsep}{os.environ['PATH']}"
+    command = [python, "-m", "pytest", "--quiet", "--basetemp", tempfile.mkdtemp(dir=folder), f"tests/{test}"]
+    with (folder / f"{test}.log").open("w") as log:
+        status = subprocess.call(command, cwd=folder, env=variables, stdout=log, stderr=log)
+    return OUTCOMES.get(status, "not run")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("old_checkout", type=Path)
+    parser.add_argument("old_program", type=Path)
+    parser.add_argument("program", type=Path)
+    parser.add_argument("--only", default="", metavar="TEXT", help="run the tests whose names contain this text")
+    options = parser.parse_args()
+    tests = [test for test in all_tests() if options.only in test]
+    if not tests:
+        parser.error(f"no test has `{options.only}` in its name")
+
+    work = Path(tempfile.mkdtemp())
+    assemble(work / "old", options.old_checkout, options.old_program)
+    assemble(work / "new", CHECKOUT, options.program)
+    python = install_tools(work / "tools")
+    failures = []
+    print(f"{'previous':9} {'new':9} test", flush=True)
+    with ThreadPoolExecutor(TESTS_AT_ONCE) as pool:
+        runs = [[pool.submit(run_test, python, work / name, test) for name in ("old", "new")] for test in tests]
+        for test, (old, new) in zip(tests, runs, strict=True):
+            print(f"{old.result():9} {new.result():9} {test}", flush=True)
+            if new.result() != "passed":
+                kind = "regression" if old.result() == "passed" else "passes with neither release"
+                failures.append(f"{kind}: {test}")
+    if failures:
+        sys.exit("\n".join([*failures, f"the logs are in {work / 'old'} and {work / 'new'}"]))
+    shutil.rmtree(work)
+
+
+if __name__ == "__main__":
+    main()
