@@ -39,6 +39,11 @@ def start(program, number):
         )
 
 
+def stop(number):
+    nodes[number].terminate()
+    assert nodes[number].wait(30) == 0, f"see {work}"
+
+
 def wait_until_ready():
     wait(f"all nodes are ready; see {work}", lambda: all(call(address, "GET", "/ready") for address in HTTP))
 
@@ -63,12 +68,18 @@ try:
     for program, number in [(NEW, 0), (NEW, 1), (OLD, 0), (NEW, 0), (NEW, 2)]:
         written = len(load.written)
         wait("100 further writes", lambda written=written: len(load.written) > written + 100)
-        nodes[number].terminate()
-        assert nodes[number].wait(30) == 0, f"see {work}"
+        stop(number)
         start(program, number)
         wait_until_ready()
         load.report(f"node {number} runs {program}")
     wait("the newest machine version", is_upgraded)
+    # The new version has ended the way back. The old release must refuse the directory, and leave it usable.
+    stop(0)
+    start(OLD, 0)
+    assert nodes[0].wait(90) != 0 and "newer" in (work / "0.log").read_text().splitlines()[-1], f"see {work}"
+    start(NEW, 0)
+    wait_until_ready()
+    load.report(f"{OLD} has refused the upgraded directory")
     wait("equal states", lambda: "3 of 3 members were compared" in client(NEW, "health"))
     load.check()
     assert client(OLD, "get", "counter") == client(NEW, "get", "counter")
