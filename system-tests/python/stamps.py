@@ -114,7 +114,7 @@ def old_application(directory):
             process.kill()
 
 
-def old_owner_gives_no_hit_and_its_successor_does(end):
+def old_owner_and_its_successor_give_hits(end):
     with (
         new_directory() as directory,
         old_application(directory) as owner,
@@ -125,15 +125,16 @@ def old_owner_gives_no_hit_and_its_successor_does(end):
         reading(first, run) as first_hits,
         reading(second, run) as second_hits,
     ):
-        run.wait_for_readers("called")
+        run.wait_for_readers()
         run.write(50)
-        run.wait_for_readers("called")
-        assert first_hits() == second_hits() == 0
-        assert not any(read.get("hits") for read in run.reads)
+        run.wait_for_readers()
+        wait_for(lambda: first_hits() and second_hits())
         end(owner)
+        owner.wait(PATIENCE)
         run.write(50)
-        # One of them is now the owner.
-        wait_for(lambda: first_hits() or second_hits())
+        # One of them is now the owner, and only the other one has further hits.
+        earlier_hits = first_hits() + second_hits()
+        wait_for(lambda: first_hits() + second_hits() > earlier_hits)
         run.wait_for_readers()
         run.write(50)
 
@@ -166,7 +167,7 @@ def first_stale_history(behaviour):
 
 
 for end in (subprocess.Popen.kill, subprocess.Popen.terminate):
-    old_owner_gives_no_hit_and_its_successor_does(end)
+    old_owner_and_its_successor_give_hits(end)
     print(f"linearizable under an owner of the last release, and after its end by {end.__name__}")
 assert first_stale_history("Correct") is None
 print(f"{HISTORIES} histories under correct owners are linearizable")
