@@ -311,8 +311,8 @@ impl Concord {
     ///
     /// # Errors
     ///
-    /// `not_found`, `invalid_request`, `quota_exceeded`, `forbidden`; `unsupported` for a built-in role while a member
-    /// runs a release before 0.3.0; otherwise those of [`Concord::put`].
+    /// `not_found`, `invalid_request`, `quota_exceeded`, `forbidden`; `unsupported` for a built-in role until the cluster
+    /// has machine version 4; otherwise those of [`Concord::put`].
     pub async fn set_acl(
         &self,
         role: &str,

@@ -39,7 +39,7 @@ impl Concord {
     ///
     /// # Errors
     ///
-    /// `invalid_request` for another number, or while a member has a release before 0.4.0; and those of
+    /// `invalid_request` for another number, or until the cluster has machine version 5; and those of
     /// [`Concord::add_learner`].
     pub async fn set_voters(&self, count: Option<u8>) -> Result<(), Error> {
         call::set_voters(self, count.map(u64::from)).await
@@ -112,7 +112,7 @@ impl Concord {
     ///
     /// # Errors
     ///
-    /// `invalid_request` for less than 1 MiB; `unsupported` while a member runs a release before 0.3.0; otherwise
+    /// `invalid_request` for less than 1 MiB; `unsupported` until the cluster has machine version 4; otherwise
     /// those of a write.
     pub async fn set_store_limit(&self, bytes: Option<u64>) -> Result<StoreSize, Error> {
         call::set_store_limit(self, bytes).await
