@@ -11,14 +11,12 @@ use crate::plan::{Fault, Outage, Plan, Slowness};
 use crate::scenario::{self, Report};
 use crate::workload::data::Data;
 
-/// Seeds that have failed before, with the reason.
+/// Seeds that have failed before or cause a rare event, with the reason.
 const COMMITTED: &str = include_str!("../../testdata/seeds.txt");
 /// The seeds of a run without settings, whose build is slow. Between them they have all kinds of clients.
 const SHORT_RUN: [u64; 9] = [4, 6, 8, 11, 12, 14, 15, 31, 47];
 /// The first of the seeds that follow the committed ones. Campaigns choose another one.
 const BASE_SEED: u64 = 1_000;
-/// The number of seeds from which every kind of fault must have happened.
-const SEEDS_FOR_ALL_FAULTS: u64 = 30;
 /// What must have happened besides the faults. The names with `_` are errors of writes.
 const EVENTS: &[&str] = &[
     "checked: lease expired",
@@ -185,7 +183,8 @@ fn all_seeds_hold() {
     let totals = totals.into_inner().expect("no thread has panicked");
     totals.conclude();
     assert!(totals.answered > 100, "too few answers for a result");
-    if totals.seeds >= SEEDS_FOR_ALL_FAULTS {
+    // The committed seeds alone cause all of these, so the number of further seeds does not matter.
+    if is_simulation() {
         for mark in Fault::ALL
             .map(Fault::name)
             .into_iter()
