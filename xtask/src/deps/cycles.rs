@@ -20,7 +20,7 @@ const KNOWN: [(&str, &str); 6] = [
          policy record reply request restore select settings state store subscription trace txn undo value version view",
     ),
     ("concord-etcd", "kv maintenance node snapshot watch"),
-    ("concord-raft", "bootstrap decision membership runtime tasks"),
+    ("concord-raft", "bootstrap decision runtime tasks"),
 ];
 
 /// The folders for subjects, for each crate that has them.
