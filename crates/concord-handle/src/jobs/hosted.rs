@@ -296,6 +296,9 @@ impl HostedWorker {
             )
         };
         match stopped.await {
+            Err(error) if has_no_worker(&error) && error.may_have_written() => {
+                self.check_ended().await.map_err(Error::after_write)
+            }
             Err(error) if has_no_worker(&error) => self.check_ended().await,
             stopped => stopped,
         }

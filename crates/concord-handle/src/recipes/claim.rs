@@ -336,7 +336,7 @@ impl Application {
             return Ok(None);
         };
         // Another request with the same lease may have written the key, anywhere in the queue.
-        let is_first = claim.is_first || claim.earlier().await?.is_empty();
+        let is_first = claim.is_first || claim.earlier().await.map_err(Error::after_write)?.is_empty();
         Ok(is_first.then_some(claim))
     }
 }
@@ -353,8 +353,15 @@ impl Lease {
 impl Claim {
     /// Puts the key once, with as many attempts as necessary to know the outcome.
     async fn put(&mut self, txn: Transaction) -> Result<bool, Error> {
+        let mut may_have_written = false;
         loop {
-            match self.own.concord.draft(txn.clone()).await {
+            let mut outcome = self.own.concord.draft(txn.clone()).await;
+            // I38: a refusal is not definite if an earlier attempt may have written the key.
+            if may_have_written {
+                outcome = outcome.map_err(Error::after_write);
+            }
+            may_have_written = outcome.as_ref().is_err_and(Error::may_have_written);
+            match outcome {
                 Ok(done) => {
                     let Some(entered) = Entered::of(&done, self.lease()) else {
                         return Ok(false);
