@@ -12,6 +12,8 @@ mod clock;
 mod comparison;
 mod disks;
 pub mod health;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
