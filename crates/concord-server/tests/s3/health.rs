@@ -3,12 +3,12 @@
 use concord_kv::cluster::HealthLevel;
 use concord_kv::{Concord, Config};
 
-use crate::process::{PATIENCE, eventually};
+use crate::process::{PATIENCE, eventually, retry};
 use crate::s3::server::Server;
 use crate::s3::{URL, bucket, keys};
 
-/// Returns the requests of one check of a node that has a backup.
-async fn requests_of_a_check(has_archive: bool, has_record: bool) -> usize {
+/// Asserts the number of requests in one check of a node that has a backup.
+async fn a_check_needs(requests: usize, has_archive: bool, has_record: bool) {
     let (server, dir) = (Server::start().await, tempfile::tempdir().unwrap());
     let mut config = Config::at(dir.path());
     (config.log.segment_bytes, config.backup.s3) = (1 << 20, Some(bucket(&server, URL, keys())));
@@ -23,27 +23,28 @@ async fn requests_of_a_check(has_archive: bool, has_record: bool) -> usize {
         findings.all(|found| !is_of_bucket(found.check) || found.level == HealthLevel::Ok)
     };
     eventually("the archive is proven", async || is_ok().await.then_some(())).await;
-    // The archive sends its own requests meanwhile, and this server has pages of two names.
-    let mut fewest = usize::MAX;
-    for _ in 0..5 {
+    // The archive sends its own requests meanwhile, so only some checks are alone. This server has pages of two names.
+    retry(&format!("a check needs {requests} requests"), async || {
         server.state().asked.clear();
-        assert!(is_ok().await);
+        let has_passed = is_ok().await;
         let state = server.state();
         let first_pages = state
             .asked
             .iter()
             .filter(|line| !line.contains("continuation-token"));
-        fewest = fewest.min(first_pages.count());
-    }
-    fewest
+        match first_pages.count() {
+            count if has_passed && count == requests => Ok(()),
+            count => Err(format!("{count} requests, passed: {has_passed}")),
+        }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn each_trial_of_a_bucket_needs_few_requests() {
-    let counts = tokio::join!(
-        requests_of_a_check(false, false),
-        requests_of_a_check(true, false),
-        requests_of_a_check(true, true),
+    tokio::join!(
+        a_check_needs(4, false, false),
+        a_check_needs(7, true, false),
+        a_check_needs(10, true, true),
     );
-    assert_eq!(counts, (4, 7, 10));
 }
