@@ -351,10 +351,8 @@ impl World {
             if seat.removal_requested && status.stopped == Some(StopReason::Removed) {
                 removed.push(number);
             } else if (seat.damage.is_some() || seat.has_older_copy) && node.needs_repair() {
-                self.trace.mark(match status.stopped {
-                    Some(StopReason::Corrupt { .. }) => "running node stopped because of its damage",
-                    _ => "older copy recognised",
-                });
+                let cause = seat.cause_of_repair(number, &status, &self.plan)?;
+                self.trace.mark(cause);
                 damaged.push(number);
             } else if let Some(reason) = &status.stopped
                 && !seat.disk_stopped

@@ -10,12 +10,13 @@ use std::sync::atomic::Ordering;
 
 use concord_core::ids::{LogIndex, NodeId, Term};
 use concord_kv::config::Start;
+use concord_raft::error::StopReason;
 use concord_raft::sim_disk::{SECTOR_BYTES, SimDisk};
 use concord_raft::status::{NodeStatus, Role};
 
-use super::{Later, World};
+use super::{Later, Seat, World};
 use crate::network::address_of;
-use crate::plan::Fault;
+use crate::plan::{Fault, Plan};
 use crate::workload::replica;
 
 /// Where a node keeps the data that it has set aside.
@@ -51,6 +52,33 @@ impl VotersSeen {
 
     fn still_holds(&self, leader: &NodeStatus) -> bool {
         Self::of(leader).is_some_and(|now| (now.term, &now.voters) == (self.term, &self.voters))
+    }
+}
+
+impl Seat {
+    /// Returns why the node needs a repair, or a violation if it has lost entries silently.
+    pub(super) fn cause_of_repair(
+        &self,
+        number: usize,
+        status: &NodeStatus,
+        plan: &Plan,
+    ) -> Result<&'static str, String> {
+        match status.stopped {
+            Some(StopReason::Corrupt { .. }) => Ok("running node stopped because of its damage"),
+            _ if self.must_have_its_log(plan) => Err(format!(
+                "I18: node {number} has lost acknowledged entries, and has reported no damage"
+            )),
+            _ => Ok("older copy recognised"),
+        }
+    }
+
+    /// Returns whether a damaged node must still have all entries that it has acknowledged, because it has not given its
+    /// data up. A power cut can take the proof that the last frame was synced, so only plans without one demand this.
+    fn must_have_its_log(&self, plan: &Plan) -> bool {
+        let keeps_power = |fault: &Fault| matches!(fault, Fault::BytesRot | Fault::Kill);
+        plan.faults.iter().all(keeps_power)
+            && self.damage.is_some_and(|damage| !damage.is_lost)
+            && !self.has_lost_data.load(Ordering::Relaxed)
     }
 }
 
