@@ -178,7 +178,9 @@ impl<'a> Extract<'a> {
         for pointer in ["/struct/impls", "/enum/impls", "/trait/implementations"] {
             for block in item["inner"].pointer(pointer).map(ids).unwrap_or_default() {
                 let content = self.crates.item((self.krate, block));
-                if let Some(owner) = self.owner_of(&content["inner"]["impl"]) {
+                // The attribute of a block also hides its functions.
+                let is_listed = self.scope == Scope::All || !is_hidden(&content);
+                if let Some(owner) = self.owner_of(&content["inner"]["impl"]).filter(|_| is_listed) {
                     self.add((id, block), content, owner);
                 }
             }
