@@ -37,6 +37,22 @@ def refuse(relay, part, answers):
     return times
 
 
+def test_a_last_attempt_without_time_does_not_hide_the_answer_of_the_node(relay):
+    ended = threading.Event()
+
+    def intercept(*_):
+        if time.monotonic() > began + 5.5:
+            ended.wait(PATIENCE)
+        return rejection(503, "no_quorum", retryable=True)
+
+    relay.intercept = intercept
+    with concord_kv.connect(relay.url, timeout=6) as db, pytest.raises(concord_kv.Unavailable) as raised:
+        began = time.monotonic()
+        db.get("key")
+    ended.set()
+    assert raised.value.code == "no_quorum"
+
+
 def test_interim_answers_are_skipped(relayed, relay):
     relayed.put_many({str(number): number for number in range(8)})
     relay.interim = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nlink: </a>\r\n\r\n"

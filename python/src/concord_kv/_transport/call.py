@@ -74,6 +74,7 @@ class Call:
     async def _repeat(self) -> Fields:
         while True:
             endpoint = self.endpoint = self._pool.endpoint
+            began = steady_clock()
             try:
                 return await self._attempt(endpoint)
             except (OSError, Error) as failure:
@@ -88,8 +89,15 @@ class Call:
                         self._causes[endpoint] = failure
                         raise self._give_up(failure) from failure
                     raise
-                if not await self._prepare_retry(endpoint, failure):
-                    raise self._give_up(failure) from failure
+                cause = self._cause_of(endpoint, failure, self._deadline - began)
+                if not await self._prepare_retry(endpoint, cause):
+                    raise self._give_up(cause) from failure
+
+    def _cause_of(self, endpoint: Endpoint, failure: Exception, seconds_left: float) -> Exception:
+        """A last attempt that had little time says less than the node's answer before it."""
+        earlier = self._causes.get(endpoint)
+        is_cut_short = isinstance(failure, TimeoutError) and seconds_left < self._read_timeout(endpoint) / 2
+        return earlier if is_cut_short and isinstance(earlier, Unavailable) else failure
 
     def _finds_new_token(self, endpoint: Endpoint, failure: Exception) -> bool:
         """Reads the token file again after `unauthorized`. Returns whether it has another token than the attempt."""
