@@ -192,6 +192,27 @@ def test_the_first_call_can_come_from_the_thread_pool_of_gevent(script):
     assert script(code, before="import gevent.monkey\ngevent.monkey.patch_all()").result() == "1"
 
 
+def test_under_gevent_no_other_thread_switches_greenlets(script, node):
+    """An interpreter can crash if it ends while such a thread runs."""
+    code = f"""
+        import gc
+        remote = concord_kv.connect("{node.url}", timeout={PATIENCE})
+        queue = remote.queue("mail")
+        queue.enqueue(1)
+
+        @queue.worker(ttl=3)
+        def send(job):
+            # It outlasts the first renewal.
+            gevent.sleep(1.5)
+            hubs = [hub for hub in gc.get_objects() if isinstance(hub, gevent.hub.Hub)]
+            print(sum(map(bool, hubs)), gevent.get_hub().threadpool.size, flush=True)
+            os._exit(0)
+
+        remote.run()
+    """
+    assert script(code, before="import gevent.monkey\ngevent.monkey.patch_all()").result() == "1 0"
+
+
 @pytest.mark.parametrize("has_old_store", [False, True])
 def test_a_tilde_means_the_home_directory_unless_such_a_folder_exists(tmp_path, monkeypatch, has_old_store):
     monkeypatch.setenv("HOME", str(tmp_path / "user"))

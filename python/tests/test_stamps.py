@@ -191,7 +191,8 @@ async def test_a_loop_that_computes_between_its_hits_keeps_its_lock_and_lets_tim
                 # This stands for a computation.
                 time.sleep(0.05)
             ticker.cancel()
-            assert len(ticks) >= 40
+            # The timer starts again after one hit, and is due at the next one.
+            assert len(ticks) >= 20
             await guard.put("done", 1)
 
 

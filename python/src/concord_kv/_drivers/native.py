@@ -4,9 +4,10 @@ import _thread
 import sys
 from _queue import Empty, SimpleQueue
 from contextlib import suppress
+from typing import Any
 
 from . import Flag, Operation
-from .threads import Threads, finish
+from .threads import Threads, finish, poll_once
 
 
 class _NativeFlag:
@@ -31,17 +32,27 @@ class _NativeFlag:
 
 
 class _NativeThreads(Threads):
-    """Its threads wait for sockets with a hub of their own."""
+    """Its threads wait outside gevent. An interpreter that ends can crash if another thread has switched greenlets."""
 
     def flag(self) -> Flag:
         return _NativeFlag()
 
     def spawn(self, operation: Operation[None], name: str) -> None:
-        start = sys.modules["gevent.monkey"].get_original(_thread.__name__, "start_new_thread")
-        start(_finish_and_free_hub, (operation,))
+        _original(_thread.__name__, "start_new_thread")(_finish_and_free_hub, (operation,))
+
+    async def sleep(self, seconds: float) -> None:
+        _original("time", "sleep")(seconds)
+
+    async def is_ready(self, descriptor: int, event: int, timeout: float) -> bool:
+        return poll_once(_original("select", "poll")(), descriptor, event, timeout)
+
+
+def _original(module: str, name: str) -> Any:
+    return sys.modules["gevent.monkey"].get_original(module, name)
 
 
 def _finish_and_free_hub(operation: Operation[None]) -> None:
+    """A socket of gevent makes a hub for its thread."""
     try:
         finish(operation)
     finally:

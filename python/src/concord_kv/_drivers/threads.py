@@ -27,6 +27,12 @@ def finish(operation: Operation[T]) -> T:
     raise AssertionError("the blocking driver never suspends")
 
 
+def poll_once(poll: select.poll, descriptor: int, event: int, timeout: float) -> bool:
+    """Returns whether the event happens in time. `poll` must be new."""
+    poll.register(descriptor, event)
+    return bool(poll.poll(min(timeout * 1000, _POLL_MS_MAX)))
+
+
 def _is_eventlet() -> bool:
     """Its patches remove `poll`, and leave `SimpleQueue` as one that blocks all greenlets."""
     return not hasattr(select, "poll")
@@ -79,15 +85,15 @@ class Threads:
         time.sleep(seconds)
 
     async def let_others_run(self) -> None:
-        time.sleep(_SHORTEST_SLEEP_SECONDS)
+        # Only greenlets need it, for which gevent and eventlet replace this function. Threads take turns anyway.
+        if not inspect.isbuiltin(time.sleep):
+            time.sleep(_SHORTEST_SLEEP_SECONDS)
 
     async def is_ready(self, descriptor: int, event: int, timeout: float) -> bool:
         if _is_eventlet():
             reading, writing = ([descriptor], []) if event == select.POLLIN else ([], [descriptor])
             return any(select.select(reading, writing, [], timeout))
-        poll = select.poll()
-        poll.register(descriptor, event)
-        return bool(poll.poll(min(timeout * 1000, _POLL_MS_MAX)))
+        return poll_once(select.poll(), descriptor, event, timeout)
 
     async def offload(self, function: Callable[[], T], timeout: float) -> T:
         outcomes = _queue()

@@ -1,5 +1,6 @@
 """A server on the network: its URL, its credentials and TLS."""
 
+import _socket
 import base64
 import re
 import socket
@@ -63,10 +64,11 @@ class Server:
         raise failure
 
     async def _resolve(self, driver: Driver, timeouts: Timeouts) -> Sequence[Any]:
-        resolve = partial(socket.getaddrinfo, self._host, self._port, type=socket.SOCK_STREAM)
         try:
-            return resolve(flags=socket.AI_NUMERICHOST)
+            # gevent would use a thread for the function of `socket`, although an address needs no lookup.
+            return _socket.getaddrinfo(self._host, self._port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
         except socket.gaierror:
+            resolve = partial(socket.getaddrinfo, self._host, self._port, type=socket.SOCK_STREAM)
             return await driver.offload(resolve, timeouts.next_wait())
 
     async def _connect_to(self, family: int, address: Any, driver: Driver, timeouts: Timeouts) -> Connection:
