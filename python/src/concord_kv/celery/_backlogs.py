@@ -2,10 +2,10 @@
 
 import json
 import math
-import os
 import re
 import time
 from dataclasses import dataclass
+from itertools import takewhile
 from urllib.parse import urlencode
 
 from .._client import Client
@@ -127,7 +127,8 @@ class Backlogs:
 
 
 def _query(prefixes: list[str]) -> Fields:
-    common = os.path.commonprefix(prefixes).partition("#")[0]
+    equal = takewhile(lambda letters: len(set(letters)) == 1, zip(*prefixes, strict=False))
+    common = "".join(letters[0] for letters in equal).partition("#")[0]
     query = {"glob": re.sub(r"[*?\\]", r"\\\g<0>", common) + "*#waiting#*", "events": "put"}
     if len(prefixes) <= _FILTERED_MAX:
         names = {f"queue{number}": prefix for number, prefix in enumerate(prefixes)}
