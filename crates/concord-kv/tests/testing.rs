@@ -119,15 +119,23 @@ async fn a_leader_with_a_stalled_disk_is_replaced() {
     cluster.stop().await.unwrap();
 }
 
+/// Returns how long this thread has waited for a processor, if the system tells that.
+fn time_without_processor() -> Duration {
+    let figures = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    let nanos = figures.split(' ').nth(1).and_then(|nanos| nanos.parse().ok());
+    Duration::from_nanos(nanos.unwrap_or(0))
+}
+
 /// Other work on the machine can delay any of the starts. A fixed delay in the start itself delays all of them.
 #[tokio::test]
 async fn three_nodes_are_ready_within_300_ms() {
     const STARTS: usize = 30;
     let mut times = Vec::new();
     while times.len() < STARTS {
-        let began = Instant::now();
+        let (began, waited) = (Instant::now(), time_without_processor());
         let cluster = Cluster::start(3).await.unwrap();
-        let took = began.elapsed();
+        let waited = time_without_processor().saturating_sub(waited);
+        let took = began.elapsed().saturating_sub(waited);
         cluster.stop().await.unwrap();
         if took < Duration::from_millis(300) {
             return;
