@@ -38,8 +38,8 @@ impl Inode {
     pub(super) fn read_at(&self, buffer: &mut [u8], offset: usize) -> usize {
         let there = self.bytes.get(offset..).unwrap_or_default();
         let len = there.len().min(buffer.len());
-        for (to, from) in buffer.iter_mut().zip(there) {
-            *to = *from;
+        if let (Some(to), Some(from)) = (buffer.get_mut(..len), there.get(..len)) {
+            to.copy_from_slice(from);
         }
         len
     }
@@ -48,7 +48,7 @@ impl Inode {
         let end = offset + bytes.len();
         self.remember(offset, end);
         if self.bytes.len() < end {
-            self.bytes.resize(end, 0);
+            self.resize(end);
         }
         if let Some(target) = self.bytes.get_mut(offset..end) {
             target.copy_from_slice(bytes);
@@ -59,7 +59,13 @@ impl Inode {
         if len < self.bytes.len() {
             self.remember(len, self.bytes.len());
         }
-        self.bytes.resize(len, 0);
+        self.resize(len);
+    }
+
+    /// Without optimization, `Vec::resize` writes each byte on its own.
+    fn resize(&mut self, len: usize) {
+        self.bytes.truncate(len);
+        self.bytes.append(&mut vec![0; len - self.bytes.len()]);
     }
 
     /// Keeps the old content of the sectors in `start..end` until the next sync.
@@ -128,7 +134,7 @@ impl Inode {
             let end = start + SECTOR_BYTES;
             if self.bytes.len() < end && kept < SECTOR_BYTES {
                 // If the truncation itself is lost, the truncated bytes return.
-                self.bytes.resize(end, 0);
+                self.resize(end);
             }
             if let Some(target) = self.bytes.get_mut(start + kept..end)
                 && let Some(old) = undo.old.get(kept..)
@@ -136,7 +142,7 @@ impl Inode {
                 target.copy_from_slice(old);
             }
         }
-        self.bytes.resize(len, 0);
+        self.resize(len);
         self.durable_len = len;
     }
 }
