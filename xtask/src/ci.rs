@@ -37,14 +37,13 @@ const GATES: [Gate; 11] = [
     }),
 ];
 
-/// Runs all gates, or with `--after-tests` all but the tests. `--skip` omits one gate. Stops at the first failure.
+/// Runs all gates, or with `--after-tests` all but the tests. Stops at the first failure.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     let is_tested = args.flag("--after-tests");
-    let skip: Option<String> = args.value("--skip")?;
     args.finish()?;
     let started = Instant::now();
     let mut took = Vec::new();
-    for (name, gate) in choose(is_tested, skip.as_deref())? {
+    for (name, gate) in TESTS.into_iter().filter(|_| !is_tested).chain(GATES) {
         pass(name, gate, &mut took)?;
     }
     shell::say(&format!(
@@ -53,19 +52,6 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         took.join("\n")
     ));
     Ok(())
-}
-
-/// Returns the gates to run, in their order.
-fn choose(is_tested: bool, skip: Option<&str>) -> Result<Vec<Gate>, Failure> {
-    let mut gates: Vec<Gate> = TESTS.into_iter().filter(|_| !is_tested).chain(GATES).collect();
-    if let Some(skip) = skip {
-        let names: Vec<_> = gates.iter().map(|(name, _)| *name).collect();
-        let at = names.iter().position(|name| *name == skip);
-        gates.remove(
-            at.ok_or_else(|| format!("there is no gate `{skip}`; the gates are {}", names.join(", ")))?,
-        );
-    }
-    Ok(gates)
 }
 
 /// Runs a gate, and notes how long it took.
@@ -91,19 +77,4 @@ fn processor_seconds() -> Option<u64> {
     let times = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
     let ticks: Option<u64> = times.map(|ticks| ticks.parse::<u64>().ok()).sum();
     Some(ticks? / TICKS_PER_SECOND)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_gate_is_skipped_only_by_its_exact_name() {
-        let gates = choose(true, Some("instructions")).unwrap();
-        assert_eq!(gates.len(), GATES.len() - 1);
-        assert!(gates.iter().all(|(name, _)| *name != "instructions"));
-        assert_eq!(choose(false, None).unwrap().len(), TESTS.len() + GATES.len());
-        let refusal = choose(true, Some("instruction")).unwrap_err();
-        assert!(refusal.contains("no gate `instruction`"));
-    }
 }

@@ -4,9 +4,9 @@
 //! Unlike times, these counts are almost the same in every run, whatever else the machine does. They need `valgrind`.
 //! Without it, the check says that it counts nothing, and succeeds.
 //!
-//! An optimized build of the whole server would take minutes. So only the state machine and the log are optimized, and
-//! the whole requests belong to the build of the tests. Their counts therefore show whether they do more work, not how
-//! fast they are. `concord-bench instructions` counts those of the release build.
+//! An optimized build of the whole server would take minutes. So the programs use the build of the tests, and only the
+//! state machine is compiled again. The counts therefore show whether an operation does more work, not how fast it is.
+//! `concord-bench instructions` counts those of the release build.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,6 +18,8 @@ use crate::{Failure, ci, shell};
 
 /// The committed figures: the version of the compiler, then an operation and its instructions in each line.
 const FIGURES: &str = "benches/instructions.txt";
+/// How the state machine is compiled. In one unit, its counts hardly depend on unrelated code.
+const OPTIMIZED: [&str; 3] = ["opt-level=3", "codegen-units=1", "incremental=false"];
 const GROWTH_PERCENT_MAX: u64 = 5;
 /// The processors that the figures are for.
 const ARCHITECTURE: &str = "x86_64";
@@ -76,21 +78,26 @@ fn unavailable() -> Option<String> {
 
 /// Builds the programs, and counts their operations.
 fn count_all() -> Result<Counts, Failure> {
-    let mut state_and_log = shell::cargo(&["build", "--locked", "--quiet", "--profile", "sim"]);
-    state_and_log.args(["--package", "concord-raft"]);
-    // The same packages and features as in the build of the tests.
-    let mut request = shell::cargo(&["build", "--locked", "--quiet"]);
-    request.args(ci::ALL);
     let mut counts = Counts::new();
-    for (program, build) in [("instructions", state_and_log), ("request_instructions", request)] {
-        counts.extend(count(program, &built(program, build)?)?);
+    for (program, core) in [
+        ("instructions", OPTIMIZED.as_slice()),
+        ("request_instructions", &[]),
+    ] {
+        counts.extend(count(program, &built(program, core)?)?);
     }
     Ok(counts)
 }
 
-/// Builds an example and returns its path.
-fn built(program: &str, mut build: Command) -> Result<PathBuf, Failure> {
+/// Builds an example with these settings of `concord-core`, and returns its path.
+fn built(program: &str, core: &[&str]) -> Result<PathBuf, Failure> {
+    let mut build = shell::cargo(&["build", "--locked", "--quiet"]);
+    // The same packages and features as in the build of the tests.
     build
+        .args(ci::ALL)
+        .args(
+            core.iter()
+                .map(|setting| format!("--config=profile.dev.package.concord-core.{setting}")),
+        )
         .args(["--example", program])
         .args(["--message-format", "json-render-diagnostics"]);
     let messages = shell::output(build.stderr(Stdio::inherit()))?;
