@@ -167,7 +167,9 @@ impl Audited for Command {
 /// The guard contains results of the authorization, which the line shows itself.
 impl Audited for concord_core::request::Request {
     fn facts(&self) -> Facts {
-        let mut facts = Audited::facts(&self.command);
+        let mut facts = self
+            .changed_settings()
+            .unwrap_or_else(|| Audited::facts(&self.command));
         if let Some(Idempotency::Key(_)) = self.idempotency {
             facts.insert(0, ("idempotent", 1.into()));
         }

@@ -1,19 +1,22 @@
 //! A command in its envelope: everything that the log keeps of one request.
 //!
 //! ```text
-//!   trace context │ guard │ idempotency key or write id │ extension │ keeps the lifetime │ command
+//!   trace context │ guard │ idempotency key or write id │ scope │ extension │ keeps the lifetime │ command
 //! ```
 //!
 //! Every part but the command is optional. [`Command::Guarded`] and [`Command::Idempotent`] are another way to write
 //! two of the parts, with the same bytes. `From<Command>` converts them.
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 
 use crate::command::{Command, Lifetime};
+use crate::error::Detail;
 use crate::idempotency::IdempotencyKey;
 use crate::ids::LogIndex;
 use crate::policy::Guard;
 use crate::reply::{InvalidRequestReason, Rejection};
+use crate::settings::Scope;
 use crate::trace::TraceContext;
 use crate::txn::extension::Extension;
 
@@ -27,6 +30,8 @@ pub struct Request {
     pub guard: Option<Guard>,
     /// What lets the store recognize a retry.
     pub idempotency: Option<Idempotency>,
+    /// The settings to which a [`Command::Configure`] is limited, from machine version 10.
+    pub(crate) scope: Option<Box<Scope>>,
     /// The lookups, counts and adds of a transaction, from machine version 6.
     #[doc(hidden)]
     pub extension: Option<Box<Extension>>,
@@ -81,6 +86,7 @@ impl From<Command> for Request {
             trace: None,
             guard: outer,
             idempotency,
+            scope: None,
             extension: None,
             keeps_lifetime: false,
             is_wide: false,
@@ -96,6 +102,17 @@ impl Request {
         self.is_wide |= matches!(&self.command, Command::Txn(txn) if crate::check::may_have_long_lists(txn));
     }
 
+    /// Returns the arguments that a line of the audit log shows for a change of some settings. `None` for other requests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn changed_settings(&self) -> Option<Vec<(&'static str, Detail)>> {
+        let scope = self.scope.as_ref()?;
+        let settings = self.command.details().into_iter().zip(0..u8::BITS);
+        let changed = settings.filter_map(|(setting, bit)| scope.has(1 << bit).then_some(setting));
+        let condition = scope.if_compaction.map(|_| ("conditional", Detail::Number(1)));
+        Some(changed.chain(condition).collect())
+    }
+
     /// Checks that the parts fit together, and then the command: see [`Command::check`].
     ///
     /// # Errors
@@ -107,6 +124,7 @@ impl Request {
             || self.idempotency.is_some()
                 && command.facts().is_internal
                 && !matches!(command, Command::Undo(_))
+            || self.scope.is_some() && !matches!(command, Command::Configure(_))
             || self.extension.is_some() && !matches!(command, Command::Txn(_))
             || self.keeps_lifetime && !can_keep_lifetime(command)
         {

@@ -1,9 +1,13 @@
 //! Settings that affect apply. They are replicated state, not the configuration of a node: replicas with
 //! different limits would diverge.
 
+mod change;
 mod disks;
 mod limit;
 
+pub(crate) use self::change::Scope;
+#[doc(hidden)]
+pub use self::change::SettingsChange;
 #[doc(hidden)]
 pub use self::disks::DiskReport;
 pub(crate) use self::disks::Disks;

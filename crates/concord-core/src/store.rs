@@ -291,7 +291,7 @@ impl Store {
             Command::Touch { key, lifetime } => self.touch(&key, lifetime),
             Command::Increment { key, delta, ttl } => self.increment(&key, delta, ttl),
             Command::Compact { revision } => self.compact(revision),
-            Command::Configure(settings) => self.configure(settings),
+            Command::Configure(settings) => self.configure(settings, request.scope.as_deref()),
             Command::CreateIndex { definition, fill } => self.create_index(definition, fill),
             Command::DropIndex { name } => self.drop_index(&name),
             Command::Reindex { name } => self.reindex(&name),

@@ -19,6 +19,7 @@ mod repack;
 mod requests;
 mod restore;
 mod sessions;
+mod settings;
 mod size;
 mod snapshots;
 mod subscriptions;

@@ -52,6 +52,8 @@ mod node;
 mod remote;
 #[cfg(feature = "embedded")]
 mod serving;
+#[cfg(feature = "embedded")]
+mod settings;
 
 pub mod access;
 mod clock;

@@ -114,7 +114,11 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .merge(outages())
         .routes(routes!(cluster::snapshot))
         .routes(routes!(cluster::compact))
-        .routes(routes!(settings::settings, settings::configure))
+        .routes(routes!(
+            settings::settings,
+            settings::configure,
+            settings::change_settings
+        ))
         .routes(routes!(settings::limit, settings::set_limit))
         .merge(past().merge(jobs()))
         .merge(administration())

@@ -33,6 +33,7 @@ mod recipes;
 mod reference;
 mod restores;
 mod saved_files;
+mod settings;
 #[cfg(target_os = "linux")]
 mod starts;
 mod tenants;

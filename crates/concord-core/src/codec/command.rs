@@ -11,6 +11,7 @@ pub(crate) mod policy;
 pub(crate) mod raise;
 mod request;
 mod restore;
+mod scope;
 mod subscription;
 pub(crate) mod trace;
 mod txn;
@@ -82,6 +83,7 @@ const UNDO: u8 = 80;
 const EXTENDED: u8 = 81;
 const REPORT_DISK: u8 = 82;
 const REPORT_COMPACTION: u8 = 83;
+const SCOPED: u8 = 84;
 
 /// Returns the machine version that introduced a kind of request, if this program supports it. This version
 /// is the first byte of such a request. If a kind gets more fields later, the requests with these fields get
@@ -101,7 +103,7 @@ const fn since(code: u8) -> Option<MachineVersion> {
         CONFIGURE_LIMIT..=KEEP_LIFETIME | UNDO => Some(MachineVersion::FOURTH),
         SET_MEMBERSHIP_RECORD => Some(MachineVersion::FIFTH),
         EXTENDED => Some(MachineVersion::SIXTH),
-        REPORT_DISK | REPORT_COMPACTION => Some(MachineVersion::TENTH),
+        REPORT_DISK..=SCOPED => Some(MachineVersion::TENTH),
         _ => None,
     }
 }
@@ -648,29 +650,35 @@ impl Settings {
             value_bytes_max,
             compaction,
         } = self;
-        let Compaction {
+        writer::number(*value_bytes_max, out);
+        compaction.encode(out);
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            value_bytes_max: reader.number()?,
+            compaction: Compaction::decode(reader)?,
+        })
+    }
+}
+
+impl Compaction {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let Self {
             keep_ms,
             keep_revisions,
             keep_bytes,
-        } = compaction;
-        writer::number(*value_bytes_max, out);
+        } = self;
         writer::optional(keep_ms.map(Millis::get), out);
         writer::optional(*keep_revisions, out);
         writer::optional(*keep_bytes, out);
     }
 
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let value_bytes_max = reader.number()?;
-        let keep_ms = reader.optional()?.map(Millis::new);
-        let keep_revisions = reader.optional()?;
-        let keep_bytes = reader.optional()?;
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(Self {
-            value_bytes_max,
-            compaction: Compaction {
-                keep_ms,
-                keep_revisions,
-                keep_bytes,
-            },
+            keep_ms: reader.optional()?.map(Millis::new),
+            keep_revisions: reader.optional()?,
+            keep_bytes: reader.optional()?,
         })
     }
 }

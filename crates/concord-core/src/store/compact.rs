@@ -18,7 +18,7 @@ use crate::limits::{COMPACTION_MARKS, COMPACTION_MARKS_MAX, COMPACTIONS_PER_BATC
 use crate::mutants::mutant;
 use crate::record::cell::{self, Place};
 use crate::reply::{InvalidRequestReason, Rejection, Reply};
-use crate::settings::{Compaction, Settings};
+use crate::settings::{Compaction, Scope, Settings};
 use crate::state::{Mark, State, change};
 use crate::version::MachineVersion;
 use crate::view::rewind::{self, Position, Row};
@@ -113,7 +113,8 @@ impl Store {
         Ok(Reply::Compacted { revision })
     }
 
-    pub(super) fn configure(&mut self, settings: Settings) -> Result<Reply, Rejection> {
+    pub(super) fn configure(&mut self, new: Settings, scope: Option<&Scope>) -> Result<Reply, Rejection> {
+        let settings = scope.map_or(new, |scope| scope.merge(self.state.settings, new));
         let Settings {
             value_bytes_max,
             compaction,

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use concord_core::settings::{Compaction, Settings};
+use concord_core::settings::{Compaction, Settings, SettingsChange};
 use concord_kv::interface::Caller;
 use concord_kv::{Concord, Error};
 use concord_raft::tasks::spawn_alone;
@@ -57,17 +57,15 @@ fn has_default_bounds(settings: &Settings) -> bool {
 
 async fn remove_default_bounds(node: &Concord) -> Result<(), Error> {
     // The view of this node may lack a change by an operator.
-    let mut settings = node.settings().await?.into_inner();
-    if has_default_bounds(&settings) {
-        settings.compaction = ONLY_BYTES;
-        node.configure(settings).await?;
+    let settings = node.settings().await?.into_inner();
+    if has_default_bounds(&settings) && replace_bounds(node, settings.compaction, ONLY_BYTES).await? {
         tracing::info!("a client of etcd watches keys: from now on, only its size limits the history");
     }
     Ok(())
 }
 
 async fn remove_bound_of_bytes(node: &Concord) -> Result<(), Error> {
-    let mut settings = node.settings().await?.into_inner();
+    let settings = node.settings().await?.into_inner();
     let has_limit = node
         .service()
         .node()
@@ -76,12 +74,14 @@ async fn remove_bound_of_bytes(node: &Concord) -> Result<(), Error> {
         .size()
         .limit_bytes
         .is_some();
-    if has_limit && (has_default_bounds(&settings) || settings.compaction == ONLY_BYTES) {
-        settings.compaction = Compaction {
-            keep_bytes: None,
-            ..ONLY_BYTES
-        };
-        node.configure(settings).await?;
+    let none = Compaction {
+        keep_bytes: None,
+        ..ONLY_BYTES
+    };
+    if has_limit
+        && (has_default_bounds(&settings) || settings.compaction == ONLY_BYTES)
+        && replace_bounds(node, settings.compaction, none).await?
+    {
         tracing::info!(
             "a client of etcd compacts: from now on, Concord compacts only when the store is nearly full"
         );
@@ -89,9 +89,34 @@ async fn remove_bound_of_bytes(node: &Concord) -> Result<(), Error> {
     Ok(())
 }
 
+/// Replaces the bounds of the history, unless an operator has changed them since the read. Returns whether they are `new`.
+async fn replace_bounds(node: &Concord, read: Compaction, new: Compaction) -> Result<bool, Error> {
+    let change = SettingsChange::NONE.compaction(new).if_compaction(read);
+    let (settings, _) = node.change_settings(change, None, node.request_timeout()).await?;
+    Ok(settings.compaction == new)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn settings_that_an_operator_changes_after_the_read_stay() {
+        let db = Concord::open(concord_kv::Config::temporary()).await.unwrap();
+        let read = Settings::INITIAL.compaction;
+        let mut chosen = Settings::INITIAL;
+        chosen.compaction.keep_bytes = Some(1 << 30);
+        db.configure(chosen).await.unwrap();
+        assert!(!replace_bounds(&db, read, ONLY_BYTES).await.unwrap());
+        assert_eq!(db.settings().await.unwrap().into_inner(), chosen);
+
+        (chosen.value_bytes_max, chosen.compaction) = (9, read);
+        db.configure(chosen).await.unwrap();
+        assert!(replace_bounds(&db, read, ONLY_BYTES).await.unwrap());
+        let after = db.settings().await.unwrap();
+        assert_eq!((after.value_bytes_max, after.compaction), (9, ONLY_BYTES));
+        db.shutdown().await.unwrap();
+    }
 
     #[tokio::test]
     async fn a_client_that_compacts_removes_only_default_bounds() {

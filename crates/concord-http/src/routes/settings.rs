@@ -1,7 +1,7 @@
 //! The settings that apply to the whole cluster.
 
 use concord_core::ids::Millis;
-use concord_core::settings::{Compaction, Settings};
+use concord_core::settings::{Compaction, Settings, SettingsChange};
 use concord_kv::interface::report::{Report, SizeBody};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -130,6 +130,87 @@ pub(crate) async fn configure(
     };
     let revision = common
         .shape(&app, idempotency, app.concord.configure(settings))?
+        .await?;
+    ok(SettingsBody::from(settings), revision)
+}
+
+/// The settings to change. Missing ones stay as they are.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ChangeSettingsBody {
+    /// The maximum size of a value in bytes.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(nullable = false)]
+    value_bytes_max: Option<u64>,
+    /// The limits of the history.
+    #[serde(default)]
+    compaction: ChangeCompaction,
+}
+
+/// The limits of the history to change. Missing ones stay as they are. Null: no limit.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(clippy::option_option, reason = "a field can be missing, null or a number")]
+struct ChangeCompaction {
+    /// The maximum age in milliseconds.
+    #[serde(default, rename = "keep_ms", deserialize_with = "given")]
+    #[schema(value_type = Option<u64>)]
+    millis: Option<Option<u64>>,
+    /// The maximum number of revisions.
+    #[serde(default, rename = "keep_revisions", deserialize_with = "given")]
+    #[schema(value_type = Option<u64>)]
+    revisions: Option<Option<u64>>,
+    /// The maximum size of old versions and changes, in bytes.
+    #[serde(default, rename = "keep_bytes", deserialize_with = "given")]
+    #[schema(value_type = Option<u64>)]
+    bytes: Option<Option<u64>>,
+}
+
+/// Reads a field that is present. With this function, serde does not treat null as a missing field.
+fn given<'de, T: Deserialize<'de>, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
+}
+
+impl From<ChangeSettingsBody> for SettingsChange {
+    fn from(body: ChangeSettingsBody) -> Self {
+        let mut change = Self::NONE;
+        if let Some(bytes) = body.value_bytes_max {
+            change = change.value_bytes_max(bytes);
+        }
+        if let Some(bound) = body.compaction.millis {
+            change = change.keep_ms(bound.map(Millis::new));
+        }
+        if let Some(bound) = body.compaction.revisions {
+            change = change.keep_revisions(bound);
+        }
+        if let Some(bound) = body.compaction.bytes {
+            change = change.keep_bytes(bound);
+        }
+        change
+    }
+}
+
+/// Changes some settings of the cluster. From machine version 10 on, a concurrent change of other settings stays.
+#[utoipa::path(
+    patch, path = "/api/v1/cluster/settings", tag = "cluster",
+    params(WriteParams, IdempotencyParams),
+    request_body = ChangeSettingsBody,
+    responses(
+        (status = 200, description = "The new settings are in effect",
+            body = crate::respond::answer::Ok<SettingsBody>),
+        WriteRefusals))]
+pub(crate) async fn change_settings(
+    app: App,
+    Query(Nothing {}, common, _): Query<Nothing, WriteParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    Json(body): Json<ChangeSettingsBody>,
+) -> ApiResult {
+    let (settings, revision) = app
+        .concord
+        .change_settings(body.into(), idempotency.bytes(), common.timeout(&app)?)
         .await?;
     ok(SettingsBody::from(settings), revision)
 }

@@ -15,6 +15,7 @@ mod policy;
 mod quota;
 mod report;
 mod restore;
+mod settings;
 mod size;
 mod tenants;
 mod uses;

@@ -61,6 +61,7 @@ const PROMISED: &[&str] = &[
     "get /api/v1/audit/verify",
     "put /api/v1/cluster/limit",
     "put /api/v1/cluster/settings",
+    "patch /api/v1/cluster/settings",
     "get /api/v1/health",
     "get /api/v1/kv",
     "post /api/v1/txn",

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use concord_core::plural::counted;
 use concord_query::duration;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::backup::patient;
 use crate::args::{Bound, ClientArgs, ClusterCommand, SettingsArgs, SettingsCommand};
 use crate::error::CliError;
 use crate::output::plain;
 use crate::session::Session;
-use concord_remote::http::Request;
+use concord_remote::http::{Answer, Client, ClientError, Request};
 
 const MEMBERS: &str = "/api/v1/cluster/members";
 const SETTINGS: &str = "/api/v1/cluster/settings";
@@ -25,21 +25,16 @@ pub(crate) async fn run(session: &mut Session, command: &ClusterCommand) -> Resu
             "several endpoints are set: name only the node that leaves, with --endpoints".to_owned(),
         ));
     }
-    let mut request = request(command);
-    if let ClusterCommand::Settings {
+    let answered = if let ClusterCommand::Settings {
         change: Some(SettingsCommand::Set(args)),
         ..
     } = command
     {
-        let current: Value = session.client.send(&request).await?.data()?;
-        request = Request::put(SETTINGS)
-            .json(&changed(current, args))
-            .idempotent(args.idempotency.idempotency_key.as_ref());
-    }
-    let answered = if matches!(command, ClusterCommand::Snapshot(_)) {
-        patient(&session.client).await?.send(&request).await?
+        set_settings(&session.client, args).await?
+    } else if matches!(command, ClusterCommand::Snapshot(_)) {
+        patient(&session.client).await?.send(&request(command)).await?
     } else {
-        session.client.send(&request).await?
+        session.client.send(&request(command)).await?
     };
     let answer: Value = answered.data()?;
     if session.out.is_json() {
@@ -142,27 +137,41 @@ pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<
     }
 }
 
-/// Returns the settings with the changes from `args`. A concurrent change between the read and the write
-/// could be lost. That is acceptable, because settings rarely change.
-fn changed(mut settings: Value, args: &SettingsArgs) -> Value {
-    let mut set = |pointer: &str, value: Value| {
-        if let Some(place) = settings.pointer_mut(pointer) {
-            *place = value;
+/// `concord cluster settings set`
+async fn set_settings(client: &Client, args: &SettingsArgs) -> Result<Answer, ClientError> {
+    const METHOD_NOT_ALLOWED: u16 = 405;
+    let key = args.idempotency.idempotency_key.as_ref();
+    let change = Request::patch(SETTINGS).json(&changed(Map::new(), args));
+    match client.send(&change.idempotent(key)).await {
+        // A server before 0.10.0 can only replace all settings.
+        Err(ClientError::Refused { status, .. } | ClientError::Garbled { status, .. })
+            if status == METHOD_NOT_ALLOWED =>
+        {
+            let current = client.send(&Request::get(SETTINGS)).await?.data()?;
+            let replace = Request::put(SETTINGS).json(&changed(current, args));
+            client.send(&replace.idempotent(key)).await
         }
-    };
+        answered => answered,
+    }
+}
+
+/// Returns `settings` with the values from `args`.
+fn changed(mut settings: Map<String, Value>, args: &SettingsArgs) -> Value {
     if let Some(bytes) = args.value_bytes_max {
-        set("/value_bytes_max", json!(bytes));
+        settings.insert("value_bytes_max".to_owned(), json!(bytes));
     }
-    for (pointer, bound) in [
-        ("/compaction/keep_ms", args.keep),
-        ("/compaction/keep_revisions", args.keep_revisions),
-        ("/compaction/keep_bytes", args.keep_bytes),
-    ] {
-        if let Some(Bound(bound)) = bound {
-            set(pointer, json!(bound));
-        }
+    let bounds = [
+        ("keep_ms", args.keep),
+        ("keep_revisions", args.keep_revisions),
+        ("keep_bytes", args.keep_bytes),
+    ];
+    let given = bounds
+        .into_iter()
+        .filter_map(|(name, bound)| Some((name.to_owned(), json!(bound?.0))));
+    if let Value::Object(compaction) = settings.entry("compaction").or_insert_with(|| json!({})) {
+        compaction.extend(given);
     }
-    settings
+    Value::Object(settings)
 }
 
 fn settings(answer: &Value) -> [(&'static str, String); 4] {

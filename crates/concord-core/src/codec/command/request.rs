@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{
     CommandError, EDIT_POLICY, EXTENDED, FIFTH, FOURTH, GUARDED, IDEMPOTENT, KEEP_LIFETIME, RESTORE_ABORT,
-    RESTORE_BEGIN, SIXTH, TENTH, VERSION, WRITE_ID, decode_flags, policy, trace,
+    RESTORE_BEGIN, SCOPED, SIXTH, TENTH, VERSION, WRITE_ID, decode_flags, policy, trace,
 };
 use crate::codec::reader::Reader;
 use crate::codec::writer;
@@ -16,6 +16,7 @@ use crate::idempotency::IdempotencyKey;
 use crate::ids::LogIndex;
 use crate::policy::Guard;
 use crate::request::{Idempotency, Request, WriteId, can_keep_lifetime};
+use crate::settings::Scope;
 use crate::txn::extension::Extension;
 use crate::version::MachineVersion;
 
@@ -40,6 +41,9 @@ impl Request {
                 writer::number(id.position.get(), &mut out);
                 out.extend_from_slice(&id.random);
             }
+        }
+        if let Some(scope) = &self.scope {
+            scope.encode(&mut out);
         }
         if let Some(extension) = &self.extension {
             extension.encode(&mut out);
@@ -86,6 +90,13 @@ impl Request {
             }
             Ok(_) | Err(_) => (None, bytes.as_ref()),
         };
+        let (scope, rest) = match rest {
+            [TENTH, SCOPED, body @ ..] if machine >= MachineVersion::TENTH => {
+                let mut reader = Reader::new(body);
+                (Some(Box::new(Scope::decode(&mut reader)?)), reader.rest())
+            }
+            _ => (None, rest),
+        };
         let (extension, rest) = match rest {
             [version @ (SIXTH | TENTH), EXTENDED, body @ ..] if *version <= machine.get() => {
                 let body = bytes.slice_ref(body);
@@ -111,10 +122,14 @@ impl Request {
         if extension.is_some() && !matches!(command, Command::Txn(_)) {
             return Err(reader.error("only a transaction has an extension").into());
         }
+        if scope.is_some() && !matches!(command, Command::Configure(_)) {
+            return Err(reader.error("only a change of settings has a scope").into());
+        }
         Ok(Self {
             trace: None,
             guard: None,
             idempotency,
+            scope,
             extension,
             keeps_lifetime: keeps_since.is_some(),
             is_wide: false,

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use concord_core::settings::Compaction;
+use concord_core::settings::{Compaction, SettingsChange};
 use concord_core::{Command, ReadView, Revision};
 use concord_raft::tasks::spawn_alone;
 use tokio::time::Instant;
@@ -102,7 +102,7 @@ impl Declared {
 
     async fn set(self, node: &LocalNode) -> Result<(), Error> {
         let (service, plan) = (node.service(), node.read_plan());
-        let mut settings = service
+        let settings = service
             .node()
             .read(&plan, Instant::now() + plan.timeout)
             .await?
@@ -112,10 +112,12 @@ impl Declared {
             .keep_history
             .filter(|history| *history != settings.compaction)
         {
-            settings.compaction = history;
-            let command = Command::Configure(settings);
+            let change = SettingsChange::NONE.compaction(history);
+            let request = service
+                .settings_request(change, Instant::now() + plan.timeout)
+                .await?;
             service
-                .perform(node.caller(), command, CompressionMode::Configured, plan.timeout)
+                .perform(node.caller(), request, CompressionMode::Configured, plan.timeout)
                 .await?;
         }
         self.set_limit(node).await

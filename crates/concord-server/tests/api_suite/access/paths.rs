@@ -46,6 +46,7 @@ fn body_of(route: &str) -> &'static str {
         "post /api/v1/cluster/compact" => r#"{"revision":1}"#,
         "put /api/v1/cluster/voters" => r#"{"wanted":3}"#,
         "put /api/v1/cluster/limit" => r#"{"limit_bytes":null}"#,
+        "patch /api/v1/cluster/settings" => r#"{"value_bytes_max":1}"#,
         "put /api/v1/cluster/settings" => {
             r#"{"value_bytes_max":1,"compaction":{"keep_ms":null,"keep_revisions":null,"keep_bytes":null}}"#
         }

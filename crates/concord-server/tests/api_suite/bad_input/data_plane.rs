@@ -388,5 +388,10 @@ pub(super) const DATA_PLANE: &[Case] = &[
     ("POST", "/kv/bulk/touch", JSON, b"{\"operations\":[[\"colour\",1]]}", 400, "invalid_request"),
     ("POST", "/txn", JSON, b"{\"success\":[{\"put\":[\"a\",1,null,null,null,false]}]}", 400, "invalid_request"),
     ("PUT", "/cluster/settings", JSON, b"{\"value_bytes_max\":1,\"compaction\":[null,null,null]}", 400, "invalid_request"),
+    ("PATCH", "/cluster/settings", JSON, b"{\"value_bytes_max\":null}", 400, "invalid_request"),
+    ("PATCH", "/cluster/settings", JSON, b"{\"keep_ms\":1}", 400, "invalid_request"),
+    ("PATCH", "/cluster/settings", JSON, b"{\"compaction\":null}", 400, "invalid_request"),
+    ("PATCH", "/cluster/settings", JSON, b"{\"compaction\":{\"keep\":1}}", 400, "invalid_request"),
+    ("PATCH", "/cluster/settings", JSON, b"{\"compaction\":{\"keep_ms\":0}}", 400, "invalid_request"),
     ("POST", "/query", JSON, b"{\"range\":[\"a\",\"b\"]}", 400, "invalid_request"),
 ];

@@ -50,6 +50,10 @@ fn a_command_that_opens_the_directory_of_a_release_keeps_its_machine_version() {
         succeeded(output.unwrap()).unwrap()
     };
     run(&["put", "new", "x"]);
+    run(&["cluster", "settings", "set", "--keep-revisions", "4321"]);
+    run(&["cluster", "settings", "set", "--keep", "7h"]);
+    let settings = run(&["cluster", "settings"]);
+    assert!(settings.contains("4321") && settings.contains("7h"), "{settings}");
     let status: serde_json::Value = serde_json::from_str(&run(&["--output", "json", "status"])).unwrap();
     assert_eq!(status["machine"]["version"], 6);
     assert_ne!(status["machine"]["known"], 6);
