@@ -8,6 +8,7 @@ use std::time::Duration;
 use concord_core::batch::{Batch, Group};
 use concord_core::ids::{LogIndex, NodeId, SessionId, Term, Timestamp};
 use concord_core::machine::{Machine as _, Meta};
+use concord_core::memory::MemoryPlan;
 use concord_core::{Command, Key, Lifetime, Store, Value};
 use concord_kv::config::ConfigError;
 use concord_kv::interface::{Bound, Interface, Server};
@@ -267,8 +268,11 @@ async fn a_requested_backup_ends_when_its_node_stops() {
 /// With 128 MiB, the store holds 24 MiB, and has no room for a second copy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_bucket_keeps_no_copy_of_a_full_store() {
+    const MEMORY_BYTES: u64 = 128 << 20;
     let server = S3Server::start().await;
-    let mut config = Config::temporary().memory_bytes(128 << 20);
+    let mut config = Config::temporary().memory_bytes(MEMORY_BYTES);
+    // A snapshot would add its own view to the counted bytes.
+    config.snapshot.after_bytes = 1 << 30;
     config.backup.s3 = Some(bucket(&server, URL, keys()));
     let db = Concord::open(config).await.unwrap();
     let limit = async || db.service().node().published().view.size().limit_bytes;
@@ -286,6 +290,9 @@ async fn a_silent_bucket_keeps_no_copy_of_a_full_store() {
         }
     };
     assert!(full.is_store_full(), "{full}");
+    let data_bytes = db.service().node().published().view.size().data_bytes;
+    let room = MemoryPlan::of(MEMORY_BYTES).old_views_bytes(data_bytes);
+    assert!(room < data_bytes, "{room} bytes hold a copy of {data_bytes}");
 
     server.fail(Fault::Pause);
     server.state().asked.clear();
@@ -297,7 +304,7 @@ async fn a_silent_bucket_keeps_no_copy_of_a_full_store() {
         put(number).await.unwrap();
         most = most.max(*kept.borrow());
     }
-    assert!((8 << 20..14 << 20).contains(&most), "{most}");
+    assert!((room / 2..room).contains(&most), "{most} of {room}");
     assert_eq!(*kept.borrow(), 0);
     server.fail(None);
     let refused = backup.await.unwrap().unwrap_err();
