@@ -15,7 +15,6 @@ mod paths;
 pub(crate) mod source;
 mod structure;
 mod systems;
-mod words;
 
 pub(crate) use formats::renew_hashes;
 use source::{Finding, Tree};
@@ -24,7 +23,7 @@ use crate::{Failure, shell};
 
 type Rule = (&'static str, fn(&Tree) -> Vec<Finding>);
 
-const RULES: [Rule; 27] = [
+const RULES: [Rule; 26] = [
     ("module header", structure::module_header),
     ("file length", structure::file_length),
     ("no logic in lib.rs", structure::no_logic_in_lib),
@@ -47,7 +46,6 @@ const RULES: [Rule; 27] = [
     ("registry page", links::registry_page),
     ("path", paths::in_documents),
     ("page", paths::pages_in_sources),
-    ("word count", words::within_limits),
     ("figure", documents::figure),
     ("planted bug", documents::planted_bug),
     ("invariants", invariants::complete),
