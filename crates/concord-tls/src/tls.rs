@@ -19,6 +19,7 @@ mod files;
 mod policy;
 mod reasons;
 mod renewal;
+mod revocation;
 mod rules;
 mod stream;
 mod trusted;

@@ -135,9 +135,11 @@ const INTEGER: u8 = 0x02;
 const OID: u8 = 0x06;
 const UTF8: u8 = 0x0c;
 const PRINTABLE: u8 = 0x13;
+const TELETEX: u8 = 0x14;
 const IA5: u8 = 0x16;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
+const BMP: u8 = 0x1e;
 pub(super) const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
 const VERSION: u8 = 0xa0;
@@ -179,34 +181,20 @@ fn fields(mut der: &[u8]) -> Option<Fields<'_>> {
     })
 }
 
-/// What names one certificate. A serial number is unique only for its issuer.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct CertificateId {
-    /// The object identifiers and the values of the issuer's name.
-    issuer: Vec<(Vec<u8>, Vec<u8>)>,
-    serial: Vec<u8>,
+/// Returns the issuer's name and the serial number, which together name one certificate.
+pub(super) fn issuer_and_serial(der: &[u8]) -> Option<(Vec<RawPart<'_>>, &[u8])> {
+    let fields = fields(der)?;
+    Some((name_parts(fields.issuer)?, fields.serial))
 }
 
-impl CertificateId {
-    pub(super) fn of(der: &[u8]) -> Option<Self> {
-        let fields = fields(der)?;
-        Self::new(fields.issuer, fields.serial)
-    }
-
-    /// Ignores the type of each text and its case, because tools write one name in several ways.
-    fn new(issuer: &[u8], serial: &[u8]) -> Option<Self> {
-        let parts = name_parts(issuer)?.into_iter();
-        let parts = parts.map(|(id, _, value)| (id.to_vec(), value.to_ascii_lowercase()));
-        Some(Self {
-            issuer: parts.collect(),
-            serial: serial.to_vec(),
-        })
-    }
+/// Returns the parts of the subject as they are encoded.
+pub(super) fn raw_subject(der: &[u8]) -> Option<Vec<RawPart<'_>>> {
+    name_parts(fields(der)?.subject)
 }
 
-/// Returns the certificates in a revocation list; see RFC 5280, section 5.1. The verifier of rustls cannot do this work: it
-/// rejects lists of version 1, which `openssl ca -gencrl` writes unless it has a file for their numbers.
-pub(super) fn revoked_certificates(mut der: &[u8]) -> Option<Vec<CertificateId>> {
+/// Returns the issuer's name and the serial numbers of a revocation list; see RFC 5280, section 5.1. The verifier of rustls
+/// cannot do this work: it rejects lists of version 1, which `openssl ca -gencrl` writes unless it has a file for their numbers.
+pub(super) fn revoked_serials(mut der: &[u8]) -> Option<(Vec<RawPart<'_>>, Vec<&[u8]>)> {
     let mut list = take(&mut der, SEQUENCE).filter(|_| der.is_empty())?;
     let mut body = take(&mut list, SEQUENCE)?;
     if body.first() == Some(&INTEGER) {
@@ -219,15 +207,31 @@ pub(super) fn revoked_certificates(mut der: &[u8]) -> Option<Vec<CertificateId>>
     if matches!(body.first(), Some(&(UTC_TIME | GENERALIZED_TIME))) {
         take_time(&mut body)?;
     }
-    let mut revoked = Vec::new();
+    let mut serials = Vec::new();
     if body.first() == Some(&SEQUENCE) {
         let mut entries = take(&mut body, SEQUENCE)?;
         while !entries.is_empty() {
-            let serial = take(&mut take(&mut entries, SEQUENCE)?, INTEGER)?;
-            revoked.push(CertificateId::new(issuer, serial)?);
+            serials.push(take(&mut take(&mut entries, SEQUENCE)?, INTEGER)?);
         }
     }
-    Some(revoked)
+    Some((name_parts(issuer)?, serials))
+}
+
+/// Returns the text of a part of a name, unless its encoding is unknown or ambiguous.
+pub(super) fn text_of(tag: u8, value: &[u8]) -> Option<String> {
+    match tag {
+        UTF8 => str::from_utf8(value).ok().map(str::to_owned),
+        // Tools disagree about the other bytes of these types.
+        PRINTABLE | IA5 | TELETEX if value.is_ascii() => str::from_utf8(value).ok().map(str::to_owned),
+        BMP => {
+            let (units, []) = value.as_chunks() else {
+                return None;
+            };
+            let units = units.iter().copied().map(u16::from_be_bytes);
+            char::decode_utf16(units).collect::<Result<_, _>>().ok()
+        }
+        _ => None,
+    }
 }
 
 /// Reads the validity, the common name and the hosts.
@@ -335,7 +339,7 @@ fn common_name(subject: &[u8]) -> Option<Option<String>> {
 }
 
 /// The object identifier, the tag and the value of a part of a name.
-type RawPart<'a> = (&'a [u8], u8, &'a [u8]);
+pub(super) type RawPart<'a> = (&'a [u8], u8, &'a [u8]);
 
 fn name_parts(mut name: &[u8]) -> Option<Vec<RawPart<'_>>> {
     let mut all = Vec::new();

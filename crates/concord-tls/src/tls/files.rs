@@ -1,6 +1,5 @@
 //! Reads certificates and keys from PEM files, with a size limit and with line numbers in errors.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-use super::certificate::{CertificateId, revoked_certificates};
+use super::revocation::RevocationList;
 
 /// Why TLS cannot be set up. Never contains a part of a key.
 #[derive(Debug, thiserror::Error)]
@@ -191,18 +190,21 @@ impl PemFile {
         Ok(certificates)
     }
 
-    /// Returns the certificates in all revocation lists. The file may also be one list as DER.
-    pub(super) fn revoked(&self) -> Result<BTreeSet<CertificateId>, TlsError> {
+    /// Returns all revocation lists. The file may also be one list as DER.
+    pub(super) fn revocation_lists(
+        &self,
+        authorities: &[CertificateDer<'_>],
+    ) -> Result<Vec<RevocationList>, TlsError> {
         let sections = self.sections()?;
         let lists = sections.iter().filter(|section| section.kind == SectionKind::Crl);
         let mut lists: Vec<&[u8]> = lists.map(|section| section.der.as_slice()).collect();
         if lists.is_empty() {
             lists.push(&self.text);
         }
-        let revoked: Option<Vec<_>> = lists.into_iter().map(revoked_certificates).collect();
+        let read = |der| RevocationList::read(der, authorities);
+        let lists: Option<Vec<_>> = lists.into_iter().map(read).collect();
         let reason = "there is no valid revocation list in it: create one as `openssl ca -gencrl` does";
-        let revoked = revoked.ok_or_else(|| TlsError::unfit(&self.path, reason))?;
-        Ok(revoked.into_iter().flatten().collect())
+        lists.ok_or_else(|| TlsError::unfit(&self.path, reason))
     }
 
     /// Returns the private key.

@@ -2,7 +2,6 @@
 //!
 //! Addresses and node ids are not compared here. `listener` and `dialer` of `concord-net` do that after the handshake.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -19,9 +18,10 @@ use rustls::{
 };
 
 use super::TlsPurpose;
-use super::certificate::{CertificateFacts, CertificateId, UnfitCertificate};
+use super::certificate::{CertificateFacts, UnfitCertificate};
 use super::files::{PemFile, TlsError};
 use super::policy::{authorities, provider};
+use super::revocation::RevocationList;
 use super::rules::TlsRules;
 use super::trusted::is_excused;
 
@@ -62,7 +62,7 @@ pub(super) struct Verifier {
     purpose: TlsPurpose,
     /// `None`: any issuer is accepted, because [`TlsRules::ca_required`] is off.
     authorities: Option<Authorities>,
-    revoked: BTreeSet<CertificateId>,
+    revocations: Vec<RevocationList>,
     rules: TlsRules,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -74,10 +74,15 @@ impl Verifier {
         revocations: Option<&PemFile>,
         rules: &TlsRules,
     ) -> Result<Self, TlsError> {
+        let authorities = ca.map(Authorities::read).transpose()?;
+        let trusted = authorities.as_ref().map_or(&[][..], |known| &known.certificates);
+        let revocations = revocations
+            .map(|file| file.revocation_lists(trusted))
+            .transpose()?;
         Ok(Self {
             purpose,
-            authorities: ca.map(Authorities::read).transpose()?,
-            revoked: revocations.map(PemFile::revoked).transpose()?.unwrap_or_default(),
+            authorities,
+            revocations: revocations.unwrap_or_default(),
             rules: rules.clone(),
             algorithms: provider().signature_verification_algorithms,
         })
@@ -116,7 +121,7 @@ impl Verifier {
                 return Err(error);
             }
         }
-        let is_revoked = |one: &[u8]| CertificateId::of(one).is_some_and(|id| self.revoked.contains(&id));
+        let is_revoked = |one: &[u8]| self.revocations.iter().any(|list| list.revokes(one));
         if is_revoked(own) || between.iter().any(|one| is_revoked(one)) {
             return Err(CertificateError::Revoked.into());
         }

@@ -1,7 +1,7 @@
 //! Tests the rules that an operator can change, by handshakes.
 
 use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
-use rcgen::{BasicConstraints, DnType, IsCa, Issuer};
+use rcgen::{BasicConstraints, DistinguishedName, DnType, DnValue, IsCa, Issuer};
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
@@ -251,6 +251,66 @@ async fn a_revocation_concerns_only_the_certificates_of_its_issuer() {
                 "{holder:?}"
             );
         }
+    }
+}
+
+/// Returns an authority whose name has these parts, in this order.
+fn authority_named(parts: &[(DnType, DnValue)]) -> (String, Issuer<'static, KeyPair>) {
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name = DistinguishedName::new();
+    for (kind, value) in parts {
+        params.distinguished_name.push(kind.clone(), value.clone());
+    }
+    (params.self_signed(&key).unwrap().pem(), Issuer::new(params, key))
+}
+
+#[tokio::test]
+async fn a_revocation_applies_however_its_tool_has_written_the_issuer() {
+    let (directory, [own, _]) = pair(&[ClientAuth]);
+    let path = |name: &str| directory.path().join(name);
+    let organization = |value: DnValue| (DnType::OrganizationName, value);
+    let shop = organization("Müller Shop".into());
+    let name = (DnType::CommonName, DnValue::from("Shop CA"));
+    let email = DnType::CustomDnType(vec![1, 2, 840, 113_549, 1, 9, 1]);
+    let email = (email, DnValue::Ia5String("ops@shop.example".try_into().unwrap()));
+    let (authority, issuer) = authority_named(&[name.clone(), shop.clone(), email.clone()]);
+    let (other_authority, _) = authority_named(std::slice::from_ref(&shop));
+    let trusted = fs::read_to_string(path("ca")).unwrap() + &authority + &other_authority;
+    fs::write(path("ca"), trusted).unwrap();
+
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.serial_number = Some(b"b".to_vec().into());
+    let client = TlsSettings::new(path("client"), path("client.key")).ca(path("ca"));
+    fs::write(
+        &client.certificate,
+        params.signed_by(&key, &issuer).unwrap().pem(),
+    )
+    .unwrap();
+    write_key(&client.key, &key.serialize_pem(), 0o600);
+    let rules = TlsRules {
+        revocations: Some(path("crl.der")),
+        ..TlsRules::STANDARD
+    };
+    let in_utf16 = organization(DnValue::BmpString("MÜLLER  shop".try_into().unwrap()));
+    let undecodable = organization(DnValue::UniversalString("Müller Shop".try_into().unwrap()));
+    for (parts, is_revoked) in [
+        (vec![name.clone(), shop.clone(), email.clone()], true),
+        (vec![name.clone(), shop.clone()], true),
+        (vec![email.clone(), shop.clone(), name.clone()], true),
+        (vec![in_utf16, name.clone()], true),
+        (vec![undecodable, name.clone()], true),
+        (vec![organization("Other Shop".into()), name], false),
+        // The exact name of the other authority.
+        (vec![shop], false),
+    ] {
+        write_revocations(directory.path(), &authority_named(&parts).1);
+        let listener = Tls::open_with(CLIENTS, own.clone(), rules.clone()).unwrap();
+        assert_eq!(
+            accepts(&listener, client_of(&client)).await,
+            !is_revoked,
+            "{parts:?}"
+        );
     }
 }
 
