@@ -3,7 +3,7 @@
 //! A path that exists exactly as it is written always has priority. It may be a data directory, and another reading of
 //! its name would start an empty store.
 
-use std::path::{Path, PathBuf, is_separator};
+use std::path::{Component, Path, PathBuf, is_separator};
 
 pub use crate::os::FileId;
 use crate::os::HOME;
@@ -31,12 +31,37 @@ pub struct UnclearPath(String);
 ///
 /// The path stays relative if this user may not search the parents of the working directory, because nothing else leads there.
 pub fn make_absolute(path: &mut PathBuf) {
-    if path.is_absolute() || std::env::current_dir().and_then(std::fs::metadata).is_err() {
+    if path.is_absolute() {
         return;
     }
-    if let Ok(absolute) = std::path::absolute(&path) {
+    let Ok(working_directory) = std::env::current_dir() else {
+        return;
+    };
+    if working_directory.metadata().is_err() {
+        return;
+    }
+    if let Ok(absolute) = std::path::absolute(without_leading_parents(path, &working_directory)) {
         *path = absolute;
     }
+}
+
+/// Takes each `..` at the start of a path off the working directory, which a deploy may remove later. That directory has no
+/// links. A later `..` stays, because it may follow one.
+fn without_leading_parents(path: &Path, working_directory: &Path) -> PathBuf {
+    let mut parts = path.components();
+    if path.starts_with(".") {
+        parts.next();
+    }
+    if !parts.as_path().starts_with("..") {
+        return path.to_owned();
+    }
+    let mut parent = working_directory.to_owned();
+    while parts.clone().next() == Some(Component::ParentDir) {
+        parts.next();
+        parent.pop();
+    }
+    parent.extend(parts);
+    parent
 }
 
 /// Returns the [clean] value, with the home directory in place of `~` or `$HOME` at its start. Blocks.
@@ -133,6 +158,22 @@ mod tests {
         }
         for text in ["/srv/a$b", "/srv/~", "~store", "/srv/it's", "./data"] {
             assert_eq!(meant(text, Some("/u")).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn only_leading_parents_are_taken_off_the_working_directory() {
+        for (written, meant) in [
+            ("../data", "/srv/data"),
+            ("./.././../data", "/data"),
+            ("../../../data", "/data"),
+            ("..", "/srv"),
+            ("../link/../data", "/srv/link/../data"),
+            ("link/../data", "link/../data"),
+            ("..data", "..data"),
+        ] {
+            let path = without_leading_parents(Path::new(written), Path::new("/srv/app"));
+            assert_eq!(path, Path::new(meant), "{written}");
         }
     }
 

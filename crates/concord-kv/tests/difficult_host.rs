@@ -126,6 +126,30 @@ async fn a_change_of_the_working_directory_harms_no_store() {
     }
     assert_eq!(name_in(&own.join("data")).await, "own");
     assert_eq!(name_in(&other.join("data")).await, "other");
+    // Not a test of its own, because two tests of one process would share the working directory.
+    outlast_the_first_working_directory(root.path()).await;
+}
+
+/// A deploy removes the directory of an old release.
+async fn outlast_the_first_working_directory(root: &Path) {
+    for (is_shared, path) in [(false, "../../shared/data"), (true, "./.././../shared/data")] {
+        let release = root.join("releases/1");
+        fs::create_dir_all(&release).unwrap();
+        std::env::set_current_dir(&release).unwrap();
+        let mut config = config(path);
+        config.shared = is_shared;
+        config.backup.dir = Some("../../shared/backups".into());
+        let db = Concord::open(config).await.unwrap();
+        fs::remove_dir_all(root.join("releases")).unwrap();
+
+        assert!(fill(&db).await);
+        db.put("name", path).await.unwrap();
+        let backup = db.backups().create().await.unwrap();
+        db.shutdown().await.unwrap();
+        assert!(root.join("shared/backups").join(backup.name).exists());
+        std::env::set_current_dir(root).unwrap();
+        assert_eq!(name_in(&root.join("shared/data")).await, path);
+    }
 }
 
 #[tokio::test]
