@@ -385,7 +385,8 @@ pub(crate) struct IdempotencyArgs {
 }
 
 fn idempotency_key(text: &str) -> Result<HeaderValue, String> {
-    let key = HeaderValue::from_str(text).map_err(|_| "must have no control characters".to_owned())?;
+    let key =
+        HeaderValue::from_bytes(text.as_bytes()).map_err(|_| "must have no control characters".to_owned())?;
     if (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&text.len()) {
         Ok(key)
     } else {
