@@ -60,6 +60,10 @@ pub struct ServeArgs {
     /// This process is the detached server.
     #[arg(long, hide = true, conflicts_with = "foreground")]
     pub detached: bool,
+    /// A command with `--dir` starts the server, and may end it.
+    #[arg(long, hide = true)]
+    #[doc(hidden)]
+    pub for_command: bool,
 }
 
 /// Adds `--dir` to each client command. It is no field of `ClientArgs`, because `audit` has its own.

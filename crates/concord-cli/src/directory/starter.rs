@@ -45,7 +45,8 @@ fn start(program: &Path, directory: &Path) -> Result<(), OpenError> {
 /// Returns what the command has printed, if it has failed.
 fn run(program: &Path, directory: &Path) -> io::Result<Option<String>> {
     let mut command = Command::new(program);
-    command.arg("serve").arg(directory).env_remove("CONCORD_OUTPUT");
+    command.arg("serve").arg(directory).arg("--for-command");
+    command.env_remove("CONCORD_OUTPUT");
     command
         .stdin(Stdio::null())
         .stdout(Stdio::null())

@@ -8,12 +8,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use concord_audit::Origin;
+use concord_core::index::IndexProgress;
 use concord_kv::config::HttpConfig;
 use concord_kv::interface::directory::server::unmark_clients;
 use concord_kv::limits::{ETCD_TOKEN_TTL, HTTP_UNREAD_TIMEOUT};
@@ -44,11 +45,26 @@ const HOLDS_LOCK: &str = "x-concord-holds-lock";
 const FINISH: &str = "/finish";
 /// After this time, that path answers 202, and the client asks again.
 const FINISH_WAIT: Duration = Duration::from_secs(1);
-/// The path at which the command that has started the server asks it to end. The answer is 204, or 409 if it continues.
+/// The path at which the command that has started the server asks it to end. The answer is 204, 409 if it continues for
+/// others, or 202 while an index fills.
 const LEAVE: &str = "/leave";
+/// The path at which a client learns that no command can end the server while this connection is open (GET), or ever (POST).
+/// The answer is 204, or 409 if it ends already.
+const STAY: &str = "/stay";
+/// A fill that has made no progress for this time no longer keeps a server, for example on a full disk.
+const FILL_STALL_MAX: Duration = Duration::from_mins(1);
 
-/// Receives whether the server ends.
-type Leave = oneshot::Sender<bool>;
+/// Receives the answer to [`LEAVE`].
+type Leave = oneshot::Sender<StatusCode>;
+
+/// Whether the command that has started the server may end it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Life {
+    MayEnd,
+    /// It ends only when it is idle.
+    Kept,
+    Ending,
+}
 
 /// The listener of `concord serve`.
 #[derive(Debug)]
@@ -56,6 +72,8 @@ pub struct DirectorySocket {
     listener: Listener,
     shared: Arc<Shared>,
     leaves: Mutex<mpsc::Receiver<Leave>>,
+    /// The number of keys that the fills of indexes have visited, and since when.
+    fill: parking_lot::Mutex<Option<(u64, Instant)>>,
 }
 
 impl DirectorySocket {
@@ -85,24 +103,67 @@ impl DirectorySocket {
             has_accepted: AtomicBool::new(false),
             has_invisible_client: Once::new(),
             leave,
+            life: parking_lot::Mutex::new(Life::MayEnd),
         });
         let listener = Listener::start_in(directory, name, Connections(Arc::clone(&shared)), &limits)?;
         Ok(Self {
             listener,
             shared,
             leaves: Mutex::new(leaves),
+            fill: parking_lot::Mutex::default(),
         })
     }
 
-    /// Completes when a client has asked the server to end, and no other one is connected. Dropping the future loses nothing.
+    /// Lets no command end this server.
+    #[doc(hidden)]
+    pub fn keep(&self) {
+        self.shared.stay(&Method::POST);
+    }
+
+    /// Completes when a client has asked the server to end, no other one is connected, and no index fills. Dropping the future
+    /// loses nothing.
     #[doc(hidden)]
     pub async fn only_client_leaves(&self) {
         let mut leaves = self.leaves.lock().await;
         // The socket keeps a sender, so the channel has no end.
         while let Some(leave) = leaves.recv().await {
-            let is_alone = self.listener.connections().0 <= 1;
-            if leave.send(is_alone).is_ok() && is_alone {
+            // Under this lock, a client that asks the server to stay is either counted or refused.
+            let mut life = self.shared.life.lock();
+            let answer = if *life == Life::Kept || self.listener.connections().0 > 1 {
+                StatusCode::CONFLICT
+            } else if self.is_filling_index() {
+                StatusCode::ACCEPTED
+            } else {
+                StatusCode::NO_CONTENT
+            };
+            if leave.send(answer).is_ok() && answer == StatusCode::NO_CONTENT {
+                *life = Life::Ending;
                 return;
+            }
+        }
+    }
+
+    /// Returns whether the node of this process is filling an index. Reads start no server, so nobody else would finish that.
+    #[doc(hidden)]
+    pub fn is_filling_index(&self) -> bool {
+        let Some(node) = self.shared.concord.running_node() else {
+            return false;
+        };
+        let published = node.service().node().published();
+        let visited = published.view.indexes().filter_map(|index| match index.progress {
+            IndexProgress::Filling { keys } => Some(keys),
+            IndexProgress::WritesSince(_) | IndexProgress::Ready | IndexProgress::Failed { .. } => None,
+        });
+        let mut fill = self.fill.lock();
+        let Some(visited) = visited.reduce(u64::saturating_add) else {
+            *fill = None;
+            return false;
+        };
+        match *fill {
+            Some((known, since)) if known == visited => since.elapsed() < FILL_STALL_MAX,
+            Some(_) | None => {
+                *fill = Some((visited, Instant::now()));
+                true
             }
         }
     }
@@ -131,6 +192,7 @@ struct Shared {
     has_accepted: AtomicBool,
     has_invisible_client: Once,
     leave: mpsc::Sender<Leave>,
+    life: parking_lot::Mutex<Life>,
 }
 
 impl Shared {
@@ -146,6 +208,9 @@ impl Shared {
         }
         if request.method() == Method::POST && request.uri().path() == LEAVE {
             return Ok(self.leave().await.into_response());
+        }
+        if request.uri().path() == STAY {
+            return Ok(self.stay(request.method()).into_response());
         }
         // I36: this client may get a lease, and no lock shows the next owner that it is alive.
         if !request.method().is_safe() && !request.headers().contains_key(HOLDS_LOCK) {
@@ -186,11 +251,22 @@ impl Shared {
     async fn leave(&self) -> StatusCode {
         let (leave, ends) = oneshot::channel();
         if self.leave.try_send(leave).is_ok()
-            && matches!(tokio::time::timeout(FINISH_WAIT, ends).await, Ok(Ok(true)))
+            && let Ok(Ok(answer)) = tokio::time::timeout(FINISH_WAIT, ends).await
         {
-            return StatusCode::NO_CONTENT;
+            return answer;
         }
         StatusCode::CONFLICT
+    }
+
+    fn stay(&self, method: &Method) -> StatusCode {
+        let mut life = self.life.lock();
+        if *life == Life::Ending {
+            return StatusCode::CONFLICT;
+        }
+        if method == Method::POST {
+            *life = Life::Kept;
+        }
+        StatusCode::NO_CONTENT
     }
 
     /// A stand-in is a guest even of its own node, so that its writes, waits and watches outlast a handover.

@@ -110,7 +110,7 @@ pub(super) fn run(args: &ServeArgs) -> Result<(), CliError> {
     // The program may be replaced from here on, and a relative path means nothing after the next step.
     let mut record = Record::new(args)?;
     let replace = || control::replace(&path, &record, args.restart);
-    let Some(directory) = Directory::lock(&path, args.service, replace)? else {
+    let Some(directory) = Directory::lock(&path, args, replace)? else {
         return Ok(());
     };
     let directory = Arc::new(directory);
@@ -224,6 +224,9 @@ impl Server<'_> {
         }
         record.refresh(self.concord, &self.settings.config);
         let socket = self.directory.listen(self.concord, &self.settings.http)?;
+        if !self.args.for_command {
+            socket.keep();
+        }
         tracing::info!(process = std::process::id(), "serving {SOCKET}");
         if let Some(log) = log {
             log.open();
@@ -252,7 +255,8 @@ impl Server<'_> {
         ended.inspect(|end| tracing::info!("stopping, because {}", end.reason()))
     }
 
-    /// Keeps the record right. Completes when the socket has had no connection for long enough, or a request asks for it.
+    /// Keeps the record right. Completes when the socket has had no connection for long enough and no index fills, or a
+    /// request asks for it.
     async fn look(&self, socket: &DirectorySocket, record: &mut Record) -> End {
         let mut used_at = Instant::now();
         loop {
@@ -271,7 +275,7 @@ impl Server<'_> {
             let end = match request {
                 Some(request @ (Request::Restart | Request::Replace)) => return End::Asked(request),
                 Some(Request::Stop) => End::Asked(Request::Stop),
-                None if used_at.elapsed() >= self.args.idle => End::Idle,
+                None if used_at.elapsed() >= self.args.idle && !socket.is_filling_index() => End::Idle,
                 None => continue,
             };
             // I37: clients that come meanwhile are served, and do not wait for the next server.

@@ -113,6 +113,12 @@ mod unix {
         })
     }
 
+    /// Asks the server of the working directory to outlast the command that has started it. Returns `false` if it ends already.
+    pub(crate) fn ask_server_to_stay() -> bool {
+        let stays = concord_kv::interface::directory::ask_server_to_stay(Path::new("."));
+        with_runtime(async { Ok(stays.await) }).unwrap_or(true)
+    }
+
     /// Checks that a path is a folder in which this process may create files.
     pub(crate) fn check_folder(path: &Path) -> Result<()> {
         if !path.is_dir() {
@@ -132,7 +138,7 @@ mod unix {
     /// The runtime of the server depends on settings, which are read later.
     fn with_runtime<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::runtime::Builder::new_current_thread()
-            .enable_io()
+            .enable_all()
             .build()?
             .block_on(work)
     }
@@ -174,6 +180,10 @@ mod other {
 
     pub(crate) fn listener_of(_: &str) -> Result<Option<u32>> {
         Err(Unsupported.into())
+    }
+
+    pub(crate) const fn ask_server_to_stay() -> bool {
+        true
     }
 
     pub(crate) fn check_folder(_: &Path) -> Result<()> {

@@ -37,7 +37,7 @@ use parking_lot::Mutex;
 use tokio::sync::{SetOnce, watch};
 
 use self::client::Client;
-pub use self::client::StartServer;
+pub use self::client::{StartServer, ask_server_to_stay};
 pub use self::command::{Opened, check_server, forget_cluster, note_restore, stands_in, survey};
 use self::directory::Directory;
 use self::discovery::{Discovery, Found};

@@ -60,6 +60,7 @@ fn spawn(path: &Path, args: &ServeArgs, user: Option<(u32, u32)>) -> io::Result<
         .arg(path)
         .args(["--detached", "--idle", &format!("{}ms", args.idle.as_millis())])
         .args(args.restart.then_some("--restart"))
+        .args(args.for_command.then_some("--for-command"))
         .env_clear()
         .envs(
             INHERITED

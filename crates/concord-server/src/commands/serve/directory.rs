@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use concord_cli::{CliError, Exit};
+use concord_cli::{CliError, Exit, ServeArgs};
 use concord_http::{DirectorySocket, HttpConfig};
 use concord_input::path::FileId;
 use concord_kv::Concord;
@@ -63,15 +63,15 @@ impl Directory {
     /// one to end.
     pub(super) fn lock(
         path: &Path,
-        is_service: bool,
+        args: &ServeArgs,
         replace: impl Fn() -> Result<bool, CliError>,
     ) -> Result<Option<Self>, CliError> {
         let failed = |error| unusable(path, error);
         std::env::set_current_dir(path).map_err(failed)?;
         let lock = File::open(HERE).map_err(failed)?;
         let id = FileId::of(&lock.metadata().map_err(failed)?);
-        let has_lock = lock_or_connect(&lock, path, is_service, replace)?;
-        if is_service && !has_lock {
+        let has_lock = lock_or_connect(&lock, path, args, replace)?;
+        if args.service && !has_lock {
             return Err(in_use(format!(
                 "another process serves {}, and does not give way: stop it",
                 path.display()
@@ -170,7 +170,7 @@ fn is_gone(path: &Path, id: FileId) -> bool {
 fn lock_or_connect(
     lock: &File,
     path: &Path,
-    is_service: bool,
+    args: &ServeArgs,
     replace: impl Fn() -> Result<bool, CliError>,
 ) -> Result<bool, CliError> {
     let (began, mut denied_at, mut served_at) = (Instant::now(), None, Instant::now());
@@ -180,7 +180,7 @@ fn lock_or_connect(
         Err(TryLockError::Error(error)) => Err(unusable(path, error)),
     };
     loop {
-        let is_left_to_service = !is_service && server::is_service(Path::new(HERE));
+        let is_left_to_service = !args.service && server::is_service(Path::new(HERE));
         if !is_left_to_service && try_lock()? {
             return Ok(true);
         }
@@ -188,7 +188,11 @@ fn lock_or_connect(
             served_at = Instant::now();
         }
         let error = match daemon::listener_of(SOCKET) {
-            Ok(_) if is_left_to_service || !replace()? => return Ok(false),
+            Ok(_) if is_left_to_service => return Ok(false),
+            Ok(_) if !replace()? => match args.for_command || daemon::ask_server_to_stay() {
+                true => return Ok(false),
+                false => io::Error::other("its server ends with a command"),
+            },
             Ok(_) if soon(try_lock)? => return Ok(true),
             Ok(_) => io::Error::other("its server was asked to end"),
             Err(error) => error,

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::rules::declare;
 use super::server::{Server, control, copy, files, health};
 use super::{Running, config, fails, json, ok, run, stderr, stdout};
-use crate::process::{concord, succeeded};
+use crate::process::{concord, eventually, succeeded};
 
 /// Creates a store, and leaves it without a server.
 fn create(dir: &Path, settings: &str) {
@@ -88,6 +88,103 @@ fn i37_a_command_that_ends_its_server_has_the_overdue_backup_made() {
     ok(dir, "put k v");
     assert!(!is_busy(dir));
     assert_eq!(files(&dir.join("backups")).len(), 1);
+}
+
+/// Stores documents whose index takes many steps to fill, and whose backup is larger than the buffers of a pipe.
+fn import_documents(dir: &Path) {
+    let line = |number: u128| {
+        format!(
+            r#"{{"key":"user:{number}","value":{{"age":{number},"id":"{:x}"}}}}"#,
+            u128::pow(number + 999, 8)
+        )
+    };
+    let lines: Vec<String> = (0..20_000).map(line).collect();
+    let file = dir.with_file_name("users.jsonl");
+    fs::write(&file, lines.join("\n")).unwrap();
+    ok(dir, &format!("import {}", file.display()));
+}
+
+#[test]
+fn a_command_that_ends_its_server_has_its_indexes_filled() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    create(dir, "");
+    import_documents(dir);
+    let program = concord().get_program().to_str().unwrap().to_owned();
+    let within_lock = format!("{program} --dir {} index reindex age", dir.display());
+    for line in ["index create age $.age --prefix user:", "index reindex age"] {
+        ok(dir, line);
+        assert!(!is_busy(dir), "{line}");
+        assert!(ok(dir, "index lookup age 19999").contains("user:19999"), "{line}");
+    }
+    let mut lock = Running::start_before(dir, &["lock", "m", "--", "sh", "-c", &within_lock]);
+    assert!(lock.0.wait().unwrap().success());
+    assert!(!is_busy(dir));
+    assert!(ok(dir, "index lookup age 19999").contains("user:19999"));
+}
+
+#[tokio::test]
+async fn an_idle_server_ends_only_when_no_index_fills() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    create(dir, "");
+    import_documents(dir);
+    let server = Server::start(dir);
+    ok(dir, "index create age $.age --prefix user:");
+    server.kill().await;
+    succeeded(super::server::command(dir, "1ms").output().unwrap()).unwrap();
+    eventually("the server ends", async || (!is_busy(dir)).then_some(())).await;
+    assert!(!ok(dir, "index list").contains("filling"));
+}
+
+#[test]
+fn the_starter_of_a_server_leaves_it_to_a_backup_and_to_concord_serve() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    create(dir, "");
+    import_documents(dir);
+    let go = root.path().join("go");
+    let job = format!("echo held; until [ -e {go:?} ]; do sleep 0.05; done; rm {go:?}");
+    let beside_starter = |begin: &mut dyn FnMut()| {
+        let mut starter = Running::start_before(dir, &["lock", "l", "--", "sh", "-c", &job]);
+        assert_eq!(starter.line(), "held\n");
+        begin();
+        fs::write(&go, "").unwrap();
+        assert!(starter.0.wait().unwrap().success());
+    };
+
+    let mut backup = concord();
+    backup
+        .arg("--dir")
+        .arg(dir)
+        .args(["backup", "create", "--to", "-"]);
+    let mut streaming = None;
+    beside_starter(&mut || {
+        let mut child = backup.stdout(Stdio::piped()).spawn().unwrap();
+        std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        streaming = Some(child);
+    });
+    assert!(dir.join("http.sock").exists());
+    assert!(streaming.unwrap().wait_with_output().unwrap().status.success());
+    control(dir, "--stop");
+
+    beside_starter(&mut || drop(succeeded(super::server::command(dir, "1m").output().unwrap()).unwrap()));
+    Server::running(dir).ask("POST kv/n/increment", "value");
+    control(dir, "--stop");
+}
+
+#[test]
+fn an_idempotency_key_may_have_any_letters() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    create(dir, "");
+    for _ in 0..2 {
+        assert_eq!(
+            json(dir, "incr n --idempotency-key rechnung-müller-7")["value"],
+            1
+        );
+    }
+    fails(dir, "incr n --idempotency-key a\u{7}b", "control characters");
 }
 
 #[test]

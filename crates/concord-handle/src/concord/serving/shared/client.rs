@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_node::OpenError;
+use concord_node::directory::is_locked;
 use concord_node::directory::server::{self, SOCKET, ServerRecord};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::os;
 
@@ -25,6 +26,15 @@ const FINISH_REQUESTS_MAX: usize = 600;
 const LEAVE: &[u8] = b"POST /leave HTTP/1.0\r\n\r\n";
 const LEAVE_REQUESTS_MAX: usize = 4;
 const LEAVE_PAUSE: Duration = Duration::from_millis(15);
+/// How long a command that ends its server waits for the fill of an index, and the pause between two requests meanwhile.
+const FILL_TIMEOUT: Duration = Duration::from_mins(10);
+const FILL_PAUSE: Duration = Duration::from_millis(25);
+const HOLD: &[u8] = b"GET /stay HTTP/1.1\r\nhost: concord\r\n\r\n";
+/// Without the header, a server of an earlier release would expect this client to get a lease.
+const KEEP: &[u8] = b"POST /stay HTTP/1.0\r\nx-concord-holds-lock: 1\r\n\r\n";
+/// How long a backup waits for a server that starts or ends, and the pause between two attempts.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
+const HOLD_PAUSE: Duration = Duration::from_millis(5);
 /// How long a server without overdue work may take to end, and the pause between two looks at it.
 const END_TIMEOUT: Duration = Duration::from_secs(60);
 const END_PAUSE: Duration = Duration::from_millis(1);
@@ -98,23 +108,61 @@ impl Client {
     }
 }
 
-/// Asks the server to end. It may still count a connection that this command has just closed, so a refusal is checked again.
+/// Asks the server to end, and waits while it fills an index. It may still count a connection that this command has just
+/// closed, so a refusal is checked again.
 async fn agrees_to_end(directory: &Path) -> bool {
-    for _ in 0..LEAVE_REQUESTS_MAX {
-        match ask(directory, LEAVE).await {
-            Some(status) if status == *b"409" => sleep(LEAVE_PAUSE).await,
-            status => return status == Some(*b"204"),
+    let deadline = Instant::now() + FILL_TIMEOUT;
+    let mut refusals = 0;
+    while refusals < LEAVE_REQUESTS_MAX && Instant::now() < deadline {
+        match ask(directory, LEAVE).await.as_ref() {
+            Some(b"202") => {
+                refusals = 0;
+                sleep(FILL_PAUSE).await;
+            }
+            Some(b"409") => {
+                refusals += 1;
+                sleep(LEAVE_PAUSE).await;
+            }
+            status => return status == Some(b"204"),
         }
     }
     false
 }
 
+/// Asks the server that runs to outlast the command that has started it. Returns `false` if that comes too late.
+#[doc(hidden)]
+pub async fn ask_server_to_stay(directory: &Path) -> bool {
+    // A server that is paused or busy stays too, so only a refusal and a closed connection count.
+    match timeout(HOLD_TIMEOUT, exchange(directory, KEEP)).await {
+        Ok(Ok(status)) => status != *b"409",
+        Ok(Err(_)) => false,
+        Err(_) => true,
+    }
+}
+
+/// Returns a connection that keeps the running server from ending with its starter. `None` if no server runs, or if it ends.
+pub(super) async fn hold_server(directory: &Path) -> Option<os::Stream> {
+    let held = async {
+        // A new server accepts guests a moment before it accepts clients.
+        while is_locked(directory) == Some(true) {
+            match send(directory, HOLD).await {
+                Ok((status, connection)) if status != *b"409" => return Some(connection),
+                Ok(_) | Err(_) => sleep(HOLD_PAUSE).await,
+            }
+        }
+        None
+    };
+    timeout(HOLD_TIMEOUT, held).await.ok().flatten()
+}
+
 /// Holds a connection in `kept`. Without one, the server would end as idle under a long command.
 pub(super) async fn keep_server(directory: &Path, kept: &mut Option<os::Stream>) {
     loop {
-        if let Ok(connection) = os::connect(directory, SOCKET).await {
-            // The server sends nothing, so this returns when it closes the connection.
-            drop(kept.insert(connection).read(&mut [0]).await);
+        if kept.is_none() {
+            *kept = os::connect(directory, SOCKET).await.ok();
+        }
+        if let Some(connection) = kept {
+            drop(read_to_end(connection).await);
             *kept = None;
         }
         sleep(CONNECT_PAUSE).await;
@@ -124,7 +172,7 @@ pub(super) async fn keep_server(directory: &Path, kept: &mut Option<os::Stream>)
 /// Returns when the server has closed a connection too, so that it does not take that for another client.
 pub(super) async fn close(mut connection: os::Stream) {
     if connection.shutdown().await.is_ok() {
-        drop(timeout(FINISH_ANSWER_TIMEOUT, connection.read(&mut [0])).await);
+        drop(timeout(FINISH_ANSWER_TIMEOUT, read_to_end(&mut connection)).await);
     }
 }
 
@@ -143,14 +191,29 @@ pub(super) async fn await_overdue(directory: &Path) {
 
 /// Returns the status of the answer, when the server has closed the connection.
 async fn ask(directory: &Path, request: &[u8]) -> Option<[u8; 3]> {
-    let exchange = async {
-        let mut connection = os::connect(directory, SOCKET).await?;
-        connection.write_all(request).await?;
-        let mut line = *b"HTTP/1.0 000";
-        connection.read_exact(&mut line).await?;
-        tokio::io::copy(&mut connection, &mut tokio::io::sink()).await?;
-        io::Result::Ok(line)
-    };
-    let line = timeout(FINISH_ANSWER_TIMEOUT, exchange).await.ok()?.ok()?;
-    line.last_chunk().copied()
+    timeout(FINISH_ANSWER_TIMEOUT, exchange(directory, request))
+        .await
+        .ok()?
+        .ok()
+}
+
+async fn exchange(directory: &Path, request: &[u8]) -> io::Result<[u8; 3]> {
+    let (status, mut connection) = send(directory, request).await?;
+    read_to_end(&mut connection).await?;
+    Ok(status)
+}
+
+/// Sends a request on a new connection. Returns that with the status of the answer.
+async fn send(directory: &Path, request: &[u8]) -> io::Result<([u8; 3], os::Stream)> {
+    let mut connection = os::connect(directory, SOCKET).await?;
+    connection.write_all(request).await?;
+    let mut line = *b"HTTP/1.0 000";
+    connection.read_exact(&mut line).await?;
+    let [.., first, second, third] = line;
+    Ok(([first, second, third], connection))
+}
+
+/// Returns when the server has closed the connection.
+async fn read_to_end(connection: &mut os::Stream) -> io::Result<u64> {
+    tokio::io::copy(connection, &mut tokio::io::sink()).await
 }

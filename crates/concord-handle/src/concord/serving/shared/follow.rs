@@ -96,23 +96,32 @@ impl Discovery {
 
     /// Carries calls to another process, until that or this handle ends.
     async fn use_owner(&self, stream: os::Stream, must_stop: &mut watch::Receiver<bool>) {
+        let path = self.directory.path();
+        let is_client = self.needed_client().is_some();
+        // A backup is one stream, which no other owner can continue. It starts no server, but keeps one that runs.
+        let mut kept = match matches!(self.opener, Opener::Backup { .. }) {
+            true => client::hold_server(path).await,
+            false => None,
+        };
         let calls = unless_stopped(must_stop, self.link.run(stream));
-        if self.needed_client().is_none() {
+        if !is_client && kept.is_none() {
             calls.await;
             return;
         }
-        let mut kept = None;
         let is_stopped = tokio::select! {
             biased;
             // The second future has no end.
             ended = calls => ended.is_none(),
-            () = client::keep_server(self.directory.path(), &mut kept) => false,
+            () = client::keep_server(path, &mut kept) => false,
         };
-        if is_stopped {
-            client::await_overdue(self.directory.path()).await;
-            if let Some(connection) = kept {
-                client::close(connection).await;
-            }
+        if !is_stopped {
+            return;
+        }
+        if is_client {
+            client::await_overdue(path).await;
+        }
+        if let Some(connection) = kept {
+            client::close(connection).await;
         }
     }
 
