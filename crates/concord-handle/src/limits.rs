@@ -155,8 +155,8 @@ pub const MIRROR_PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a mirror compares its revision with that of the leader, and the timeout of that read.
 pub const MIRROR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A mirror whose task has not run for this time is stale.
-pub(crate) const MIRROR_SILENCE_MAX: Duration = Duration::from_secs(5);
+/// A mirror is stale if the last revision of the leader that it has reached is older than this.
+pub(crate) const MIRROR_PROOF_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// A mirror above its size limit pauses this many times as long as its last attempt took.
 pub(crate) const MIRROR_TOO_LARGE_PAUSES: u32 = 10;

@@ -28,7 +28,7 @@ pub use self::keyed::{KeyedMirror, KeyedSnapshot, OpenKeyedMirror};
 use self::map::Map;
 use crate::concord::{Concord, Operation};
 use crate::error::{Error, ErrorKind};
-use crate::limits::{MIRROR_BYTES_DEFAULT, MIRROR_SILENCE_MAX};
+use crate::limits::{MIRROR_BYTES_DEFAULT, MIRROR_PROOF_AGE_MAX};
 use crate::table::{Id, Row};
 
 /// A mirror, which opens when awaited: see [`Concord::mirror`].
@@ -94,25 +94,33 @@ pub struct Mirror<T> {
 struct State<T> {
     snapshot: Snapshot<T>,
     status: Status,
-    published_at: Instant,
-    /// How long before `published_at` the mirror was last current.
-    staleness: Duration,
+    proof: Proof,
 }
 
-impl<T> State<T> {
-    fn new(snapshot: Snapshot<T>, status: Status, staleness: Duration) -> Self {
+/// When the mirror was last known to have every write.
+#[derive(Clone, Copy, Debug)]
+struct Proof {
+    /// When the mirror asked for a revision that it has reached since. The answer may have come much later.
+    asked_at: Instant,
+    /// The age that the answer had. Only the state of a node without its leader has one.
+    age: Duration,
+}
+
+impl Proof {
+    /// Returns the proof that a read from the leader gives, if it begins now.
+    fn now() -> Self {
         Self {
-            snapshot,
-            status,
-            published_at: Instant::now(),
-            staleness,
+            asked_at: Instant::now(),
+            age: Duration::ZERO,
         }
     }
 
-    fn staleness(&self) -> Duration {
-        self.staleness.saturating_add(self.published_at.elapsed())
+    fn staleness(self) -> Duration {
+        self.age.saturating_add(self.asked_at.elapsed())
     }
+}
 
+impl<T> State<T> {
     /// Fails if waiting alone will not bring the mirror up to date.
     fn check(&self) -> Result<(), Error> {
         match &self.status {
@@ -180,18 +188,19 @@ impl<T> Mirror<T> {
     /// Returns whether the mirror follows the cluster. It notices a lost connection or quorum within about four seconds.
     pub fn status(&self) -> Status {
         let state = self.state.load();
-        if matches!(state.status, Status::Current) && state.published_at.elapsed() > MIRROR_SILENCE_MAX {
-            let message =
-                "the task of the mirror does not run: its runtime is blocked, or the process was paused";
+        if matches!(state.status, Status::Current) && state.proof.staleness() > MIRROR_PROOF_AGE_MAX {
+            let message = "the leader has not confirmed the mirror for some seconds: the cluster is slow, the runtime \
+                           is blocked, or the process was paused";
             return Status::Stale(Error::new(ErrorKind::NotReady, message));
         }
         state.status.clone()
     }
 
-    /// Returns about how long ago the mirror was last [current](Status::Current). After a start
+    /// Returns how long ago the mirror was last known to have every write. It asks the leader every two seconds, so this
+    /// is up to about three seconds in a working cluster, although changes arrive at once. After a start
     /// [from the state of the node](OpenMirror::eventual), this includes the age of that state.
     pub fn staleness(&self) -> Duration {
-        self.state.load().staleness()
+        self.state.load().proof.staleness()
     }
 
     /// Waits for a change since the mirror was opened or this method last returned, and returns the newest state. A

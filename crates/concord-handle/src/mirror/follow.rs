@@ -1,7 +1,8 @@
 //! The task of a mirror: it applies changes to a draft, and publishes the draft at the end of each revision.
 //!
 //! A watch alone cannot tell that its node has lost the cluster: it only stays silent. So the task also reads the
-//! revision of the leader at intervals, and expects to have reached it at the next check.
+//! revision of the leader at intervals, and expects to have reached it at the next check. Only a revision that it has
+//! reached makes it current, and only as of the time of the question: the process may have been paused since.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::map::Map;
-use super::{Item, Mirror, OpenMirror, Snapshot, State, Status, is_too_large};
+use super::{Item, Mirror, OpenMirror, Proof, Snapshot, State, Status, is_too_large};
 use crate::concord::background::is_history_lost;
 use crate::concord::carried;
 use crate::error::{Error, ErrorKind};
@@ -34,13 +35,13 @@ where
     T: DeserializeOwned + Send + Sync + 'static,
 {
     let began = tokio::time::Instant::now();
-    let (consistency, status, staleness) = match source.starts_stale {
-        true => (
-            ReadConsistency::Eventual,
-            unconfirmed(),
-            source.concord.staleness().await?,
-        ),
-        false => (ReadConsistency::Leader, Status::Current, Duration::ZERO),
+    let mut proof = Proof::now();
+    let (consistency, status) = match source.starts_stale {
+        true => {
+            proof.age = source.concord.staleness().await?;
+            (ReadConsistency::Eventual, unconfirmed())
+        }
+        false => (ReadConsistency::Leader, Status::Current),
     };
     let (draft, watcher) = loop {
         match source.load(0, consistency).await {
@@ -48,7 +49,11 @@ where
             loaded => break loaded?,
         }
     };
-    let first = State::new(draft.snapshot.clone(), status, staleness);
+    let first = State {
+        snapshot: draft.snapshot.clone(),
+        status,
+        proof,
+    };
     let state = Arc::new(ArcSwap::from_pointee(first));
     let (sender, signal) = watch::channel(());
     let mirror = Mirror {
@@ -77,13 +82,21 @@ struct Draft<T> {
     size_bytes: usize,
 }
 
+/// A revision of the leader, and the proof that a mirror has when it reaches that revision.
+#[derive(Clone, Copy, Debug)]
+struct Target {
+    revision: Revision,
+    proof: Proof,
+}
+
 impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
     /// Follows the prefix, and returns why that has ended.
     async fn run(&self, publisher: &Publisher<T>, mut draft: Draft<T>, mut watcher: Watcher) -> Error {
         loop {
             let Err(mut error) = self.follow(publisher, draft, watcher).await;
             let mut pause = MIRROR_RETRY_PAUSE;
-            (draft, watcher) = loop {
+            let proof;
+            ((draft, watcher), proof) = loop {
                 if self.concord.is_passing(&error) || is_too_large(&error) {
                     self.concord.log_retry("a mirror", &error);
                 } else if !is_history_lost(&error) {
@@ -95,19 +108,17 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
                 }
                 tokio::time::sleep(pause).await;
                 pause = MIRROR_CHECK_INTERVAL.min(pause * 2);
-                let (changes, began) = (
-                    publisher.state.load().snapshot.changes,
-                    tokio::time::Instant::now(),
-                );
+                let changes = publisher.state.load().snapshot.changes;
+                let proof = Proof::now();
                 match self.load(changes + 1, ReadConsistency::Leader).await {
-                    Ok(loaded) => break loaded,
+                    Ok(loaded) => break (loaded, proof),
                     Err(next) => error = next,
                 }
                 if is_too_large(&error) {
-                    pause = pause.max(began.elapsed() * MIRROR_TOO_LARGE_PAUSES);
+                    pause = pause.max(proof.asked_at.elapsed() * MIRROR_TOO_LARGE_PAUSES);
                 }
             };
-            publisher.publish(draft.snapshot.clone(), Status::Current);
+            publisher.publish(draft.snapshot.clone(), Status::Current, proof);
         }
     }
 
@@ -150,9 +161,13 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
         mut draft: Draft<T>,
         mut watcher: Watcher,
     ) -> Result<std::convert::Infallible, Error> {
-        let mut checks = pin!(stream::repeat(()).then(|()| self.leader_revision()));
-        // The revision of the leader if the last check has succeeded, and the position of the watch at that check.
-        let (mut target, mut checked) = (None, watcher.position());
+        let first_pause = publisher.time_to_next_check();
+        let pauses = stream::iter([first_pause]).chain(stream::repeat(MIRROR_CHECK_INTERVAL));
+        let mut checks = pin!(pauses.then(|pause| self.ask_leader(pause)));
+        // The answer to the last check, until the mirror has reached it.
+        let mut target: Option<Target> = None;
+        // The position of the watch at that check.
+        let mut checked = watcher.position();
         loop {
             tokio::select! {
                 biased;
@@ -164,9 +179,9 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
                             self.concord.log_retry("a mirror", error);
                             publisher.set_status(Status::Stale(error.clone()));
                         }
-                        (Ok(leader), _) if *leader < checked.revision() => return Err(went_back(*leader)),
-                        (Ok(_), Some(target)) if draft.snapshot.revision < target => {
-                            let message = format!("the mirror has not reached revision {target} yet");
+                        (Ok(next), _) if next.revision < checked.revision() => return Err(went_back(next.revision)),
+                        (Ok(_), Some(missed)) => {
+                            let message = format!("the mirror has not reached revision {} yet", missed.revision);
                             let behind = Error::new(ErrorKind::NotReady, message);
                             // The server of the watch may have lost the cluster, which another server can reach.
                             if watcher.position() == checked {
@@ -174,33 +189,33 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
                             }
                             publisher.set_status(Status::Stale(behind));
                         }
-                        // The mirror is late by less than one interval.
-                        (Ok(_), Some(_)) => publisher.set_status(Status::Current),
                         (Ok(_), None) => {}
                     }
-                    (target, checked) = (check.ok(), watcher.position());
+                    target = check.ok();
+                    checked = watcher.position();
                 }
                 batch = watcher.next() => {
                     let batch = batch.unwrap_or_else(|| Err(stopped()))?;
                     self.apply(&mut draft, &batch)?;
                     if batch.is_complete() {
                         draft.snapshot.revision = batch.position.revision();
-                        let status = match target {
-                            Some(target) if draft.snapshot.revision >= target => Status::Current,
-                            _ => publisher.state.load().status.clone(),
-                        };
-                        publisher.publish(draft.snapshot.clone(), status);
+                        publisher.set_snapshot(draft.snapshot.clone());
                     }
                 }
+            }
+            if let Some(reached) = target.take_if(|target| draft.snapshot.revision >= target.revision) {
+                publisher.confirm(reached.proof);
             }
         }
     }
 
-    /// Returns the revision of the leader, after the interval between two checks.
-    async fn leader_revision(&self) -> Result<Revision, Error> {
-        tokio::time::sleep(MIRROR_CHECK_INTERVAL).await;
+    /// Returns the revision of the leader, after a pause.
+    async fn ask_leader(&self, pause: Duration) -> Result<Target, Error> {
+        tokio::time::sleep(pause).await;
+        let proof = Proof::now();
         let scan = self.concord.scan().prefix(&self.prefix).keys_only().limit(1);
-        Ok(scan.timeout(MIRROR_CHECK_INTERVAL).await?.revision)
+        let revision = scan.timeout(MIRROR_CHECK_INTERVAL).await?.revision;
+        Ok(Target { revision, proof })
     }
 
     fn apply(&self, draft: &mut Draft<T>, batch: &WatchBatch) -> Result<(), Error> {
@@ -258,18 +273,36 @@ struct Publisher<T> {
 }
 
 impl<T> Publisher<T> {
-    fn publish(&self, snapshot: Snapshot<T>, status: Status) {
-        let staleness = match status {
-            Status::Current => Duration::ZERO,
-            Status::Stale(_) | Status::Ended(_) => self.state.load().staleness(),
-        };
-        self.state
-            .store(Arc::new(State::new(snapshot, status, staleness)));
+    fn publish(&self, snapshot: Snapshot<T>, status: Status, proof: Proof) {
+        self.state.store(Arc::new(State {
+            snapshot,
+            status,
+            proof,
+        }));
         self.sender.send_replace(());
     }
 
+    fn set_snapshot(&self, snapshot: Snapshot<T>) {
+        let state = self.state.load_full();
+        self.publish(snapshot, state.status.clone(), state.proof);
+    }
+
     fn set_status(&self, status: Status) {
-        self.publish(self.state.load_full().snapshot.clone(), status);
+        let state = self.state.load_full();
+        self.publish(state.snapshot.clone(), status, state.proof);
+    }
+
+    fn confirm(&self, proof: Proof) {
+        self.publish(self.state.load_full().snapshot.clone(), Status::Current, proof);
+    }
+
+    /// A mirror that no leader has confirmed asks at once, and so does one whose read has taken long.
+    fn time_to_next_check(&self) -> Duration {
+        let state = self.state.load();
+        match state.status {
+            Status::Current => MIRROR_CHECK_INTERVAL.saturating_sub(state.proof.staleness()),
+            Status::Stale(_) | Status::Ended(_) => Duration::ZERO,
+        }
     }
 }
 

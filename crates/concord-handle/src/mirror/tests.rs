@@ -174,6 +174,45 @@ async fn a_mirror_is_stale_while_its_node_is_cut_off() {
     cluster.stop().await.unwrap();
 }
 
+#[tokio::test]
+async fn the_progress_of_a_node_without_its_cluster_makes_no_mirror_younger() {
+    let patient = |config: Config| config.request_timeout(Duration::from_secs(60));
+    let cluster = Cluster::start_with(3, patient).await.unwrap();
+    let cut_off = (cluster.leader().await.unwrap() + 1) % 3;
+    let mirror = cluster
+        .node(cut_off)
+        .mirror::<u32>("c:")
+        .eventual()
+        .await
+        .unwrap();
+    status_becomes(&mirror, |status| matches!(status, Status::Current)).await;
+    cluster.partition(&[cut_off]);
+    let cut_at = Instant::now();
+    let mut signal = mirror.signal.clone();
+    while matches!(mirror.status(), Status::Current) {
+        signal.changed().await.unwrap();
+        let least = cut_at.elapsed();
+        assert!(mirror.staleness() >= least);
+    }
+    cluster.heal();
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_mirror_that_starts_from_its_node_asks_the_leader_at_once() {
+    let db = open().await;
+    let mirror = db.mirror::<u32>("c:").eventual().await.unwrap();
+    let opened_at = Instant::now();
+    status_becomes(&mirror, |status| matches!(status, Status::Current)).await;
+    // The age counts from the question, so a slow answer does not matter.
+    let asked_after = opened_at.elapsed().saturating_sub(mirror.staleness());
+    assert!(
+        asked_after < crate::limits::MIRROR_CHECK_INTERVAL,
+        "{asked_after:?}"
+    );
+    db.shutdown().await.unwrap();
+}
+
 /// A number whose parser holds the task of the mirror at the value 0, until the test releases it.
 #[derive(Clone, Debug, PartialEq, serde::Deserialize)]
 #[serde(from = "u32")]
