@@ -251,6 +251,7 @@ impl RateLimiter {
             bucket => (bucket?, Drift::default()),
         };
         let mut attempts = 0_u32;
+        let mut last_round = Duration::ZERO;
         loop {
             if let Some(retry_after) = self.denies(bucket, missing) {
                 return Box::pin(self.deny(name, (bucket, missing), charged_at, retry_after)).await;
@@ -274,6 +275,7 @@ impl RateLimiter {
                         now: self.rate.whole_ticks(began.elapsed() * 2),
                     };
                     bucket = fresh;
+                    last_round = began.elapsed();
                     continue;
                 }
             };
@@ -283,12 +285,15 @@ impl RateLimiter {
                 return self.conclude(true, charged_at, Duration::ZERO).await;
             }
             let fresh = self.look(name, Some(at)).await?;
-            // The clock may stand still until the next write. A decision based on such a clock has taken permits that
-            // the bucket would have regained since then. That concerns only the first attempt: each later one has read
-            // the clock after a write of this call, so it lags only by the latency.
+            // The clock may stand still until the next write, and a round may stall. Such an attempt has taken permits that
+            // the bucket has regained since. A round that is only as slow as the last one is not repeated, because a distant
+            // client would never finish.
             let idle = self.rate.tick(fresh.now).saturating_sub(from);
-            if attempts == 1 && idle > 0 && fresh.now.since(bucket.now).get() > RATE_CLOCK_LAG_MAX {
-                (missing, bucket) = (missing.min(idle), fresh);
+            let lag = Duration::from_millis(fresh.now.since(bucket.now).get());
+            if idle > 0 && lag > last_round + Duration::from_millis(RATE_CLOCK_LAG_MAX) {
+                missing = missing.min(idle);
+                bucket = fresh;
+                last_round = began.elapsed();
                 continue;
             }
             // A step that has allowed for the drift of the clock may have taken permits that are not yet due.

@@ -1,5 +1,7 @@
 //! Tests of a rate limiter whose client is far from the cluster.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use super::*;
 use crate::tests::link::{open, remote_with};
 
@@ -24,6 +26,41 @@ async fn a_distant_client_gets_a_permit_from_a_full_bucket() {
     let db = open().await;
     let limiter = distant(&db, Rate::new(10, Duration::from_secs(1)).unwrap(), 200, 0);
     assert!(limiter.try_acquire(1).await.unwrap().is_granted());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_whose_rounds_are_all_late_gets_a_permit() {
+    let db = open().await;
+    let limiter = distant(&db, Rate::new(10, Duration::from_secs(1)).unwrap(), 400, 0);
+    assert!(limiter.try_acquire(1).await.unwrap().is_granted());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_second_round_that_stalls_takes_no_permits_of_the_past() {
+    let db = open().await;
+    let rate = Rate::new(10, Duration::from_secs(1)).unwrap();
+    let writes = AtomicUsize::new(0);
+    let (sender, stall_ended_at) = tokio::sync::watch::channel(None);
+    let remote = remote_with(&db, move |attempt| {
+        let round = attempt.is_write.then(|| writes.fetch_add(1, Ordering::Relaxed));
+        let sender = sender.clone();
+        async move {
+            // The first round is late too, so that a second one follows.
+            let stall_ms = round.and_then(|round| [600, 4_000].get(round).copied());
+            if let Some(stall_ms) = stall_ms {
+                // tidy-allow(sleep): the stall of the link
+                tokio::time::sleep(Duration::from_millis(stall_ms)).await;
+                sender.send_replace(Some(Instant::now()));
+            }
+        }
+    });
+    remote.rate_limiter("r", rate).acquire(5).await.unwrap();
+    // Fifteen permits are a burst, and five ticks more.
+    db.rate_limiter("r", rate).acquire(10).await.unwrap();
+    let waited = stall_ended_at.borrow().unwrap().elapsed();
+    assert!(waited >= Duration::from_millis(300), "{waited:?}");
     db.shutdown().await.unwrap();
 }
 
