@@ -16,10 +16,17 @@ impl Tx {
         Ok(Key::new(table.key_of(id))?)
     }
 
-    /// Checks the handle of a table or a queue. If its cluster is not known yet, the commit does that.
+    /// Checks the handle of a table or a queue. If only a server can decide that, the commit asks it.
     pub(crate) fn check_store(&self, other: &Concord) -> Result<(), Error> {
-        if self.concord.is_clone_of(other) || self.compare_clusters(other)? {
+        if self.concord.is_clone_of(other) {
             return Ok(());
+        }
+        // An idle remote handle may remember a cluster that another one has replaced.
+        let may_be_outdated = self.concord.is_remote() || other.is_remote();
+        match self.is_same_cluster(other) {
+            Some(true) => return Ok(()),
+            Some(false) if !may_be_outdated => return Err(other_store()),
+            Some(false) | None => {}
         }
         let mut unchecked = self.unchecked.lock();
         if !unchecked.iter().any(|known| known.is_clone_of(other)) {
@@ -28,33 +35,35 @@ impl Tx {
         Ok(())
     }
 
-    /// Asks for the clusters that were not known.
+    /// Asks for the clusters that were not known, or that seemed to differ.
     pub(super) async fn check_other_handles(&self) -> Result<(), Error> {
         let unchecked = std::mem::take(&mut *self.unchecked.lock());
         for other in &unchecked {
-            for handle in [&self.concord, other] {
-                if handle.known_cluster_id().is_none() {
+            for handle in [other, &self.concord] {
+                let may_learn =
+                    handle.known_cluster_id().is_none() || self.is_same_cluster(other) == Some(false);
+                if may_learn {
                     // Any answer names the cluster, also a refusal. Only the handle of the transaction must work.
                     drop(Box::pin(handle.wait_until_ready(self.timeout)).await);
                 }
             }
-            self.compare_clusters(other)?;
+            if self.is_same_cluster(other) == Some(false) {
+                return Err(other_store());
+            }
         }
         Ok(())
     }
 
-    /// Returns whether both clusters are known. Fails if they differ.
-    fn compare_clusters(&self, other: &Concord) -> Result<bool, Error> {
-        let Some((own, other)) = self.concord.known_cluster_id().zip(other.known_cluster_id()) else {
-            return Ok(false);
-        };
-        if own != other {
-            return Err(Error::invalid_request(
-                "this table or queue belongs to another store than the transaction: take both from one handle",
-            ));
-        }
-        Ok(true)
+    /// Compares the clusters that have last answered both handles. `None` unless both are known.
+    fn is_same_cluster(&self, other: &Concord) -> Option<bool> {
+        Some(self.concord.known_cluster_id()? == other.known_cluster_id()?)
     }
+}
+
+fn other_store() -> Error {
+    Error::invalid_request(
+        "this table or queue belongs to another store than the transaction: take both from one handle",
+    )
 }
 
 #[cfg(all(test, feature = "embedded"))]

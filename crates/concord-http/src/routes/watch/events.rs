@@ -86,7 +86,7 @@ fn events(streaming: Streaming) -> impl Stream<Item = Result<Bytes, Infallible>>
         if let Some(begins) = streaming.begins.take() {
             return Some((Ok(progress(begins)), streaming));
         }
-        let event = match streaming.watcher.next().await? {
+        let event = match streaming.next_batch().await? {
             Ok(batch) if batch.is_progress() => match Box::pin(streaming.check_has_cluster()).await {
                 Ok(()) => progress(batch.position),
                 Err(error) => streaming.fail(&error),
@@ -103,6 +103,15 @@ fn events(streaming: Streaming) -> impl Stream<Item = Result<Bytes, Infallible>>
 }
 
 impl Streaming {
+    /// Notices the loss of the cluster also long before the next progress event.
+    async fn next_batch(&mut self) -> Option<Result<WatchBatch, Error>> {
+        if !self.needs_cluster {
+            return self.watcher.next().await;
+        }
+        let next = self.app.concord.unless_cut_off(self.watcher.next()).await;
+        next.unwrap_or_else(|error| Some(Err(error)))
+    }
+
     /// A node without its cluster receives no changes, and its clients should use another node.
     fn check_has_cluster(&self) -> impl Future<Output = Result<(), Error>> + Send + '_ {
         let (concord, needs_cluster) = (&self.app.concord, self.needs_cluster);

@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 
 use super::{connect, next_key};
+use crate::api_suite::json::Sse;
 use crate::api_suite::patience::{PATIENCE, eventually};
 
 const LONG: Duration = Duration::from_secs(600);
@@ -126,6 +127,43 @@ async fn another_cluster_with_a_higher_revision_is_noticed() {
     })
     .await;
     tokio::try_join!(old.stop(), new.stop()).unwrap();
+}
+
+#[tokio::test]
+async fn a_transaction_takes_the_table_of_a_handle_that_remembers_the_former_cluster() {
+    let (old, new) = (start(1).await, start(1).await);
+    let (balancer, db) = Balancer::to(old.node(0)).await;
+    let (idle_balancer, idle) = Balancer::to(old.node(0)).await;
+    let table = idle.table::<u32>("n:");
+    table.put("a", &1).await.unwrap();
+    let write = async || db.transaction(async |tx| tx.put(&table, "a", &2)).await;
+
+    balancer.switch_to(new.node(0).http_address().unwrap());
+    eventually("the handle notices the new cluster", async || {
+        db.put("k", 1).await.ok()
+    })
+    .await;
+    assert!(write().await.unwrap_err().message().contains("another store"));
+    assert!(!new.node(0).exists("n:a").await.unwrap().data);
+
+    idle_balancer.switch_to(new.node(0).http_address().unwrap());
+    write().await.unwrap();
+    assert!(new.node(0).exists("n:a").await.unwrap().data);
+    tokio::try_join!(old.stop(), new.stop()).unwrap();
+}
+
+#[tokio::test]
+async fn a_stream_with_rare_progress_soon_reports_that_its_node_is_cut_off() {
+    let cluster = start(3).await;
+    let follower = (cluster.leader().await.unwrap() + 1) % 3;
+    let address = cluster.node(follower).http_address().unwrap();
+    let mut stream = Sse::open(&format!("http://{address}"), "watch?prefix=a&progress=5m", None).await;
+    cluster.partition(&[follower]);
+    let (event, data) = stream.news().await;
+    assert_eq!(event, "error");
+    assert!(data.to_string().contains("not_ready"), "{data}");
+    cluster.heal();
+    cluster.stop().await.unwrap();
 }
 
 #[tokio::test]
