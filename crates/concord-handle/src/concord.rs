@@ -71,6 +71,7 @@ mod operation;
 pub(crate) mod request_memory;
 pub(crate) mod retried;
 mod turns;
+mod weak;
 pub(crate) mod write_id;
 
 use std::fmt;

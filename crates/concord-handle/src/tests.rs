@@ -1,5 +1,6 @@
 //! Tests of a node that need the handle.
 
+mod abandoned;
 mod background;
 mod backups;
 mod index_checks;

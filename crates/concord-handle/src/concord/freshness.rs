@@ -41,6 +41,11 @@ impl Concord {
         }
     }
 
+    /// Returns `false` if the node of this process knows that a request would only wait for its timeout.
+    pub(crate) fn may_reach_cluster(&self) -> bool {
+        by_backend!(self.answering(), local => local.check_not_cut_off().is_ok(), _ => true)
+    }
+
     /// Waits on behalf of a client. Fails with `not_ready` if the node loses its cluster first.
     #[doc(hidden)]
     pub async fn unless_cut_off<T>(&self, wait: impl Future<Output = T>) -> Result<T, Error> {

@@ -28,17 +28,23 @@ pub(crate) struct NewLease<'a> {
     pub(crate) id: LeaseId,
     pub(crate) ttl: Duration,
     pub(crate) idempotency_key: Option<&'a [u8]>,
+    /// The number of earlier writes that have asked for this id, each under another idempotency key.
+    pub(crate) earlier_polls: u64,
 }
 
-/// Returns an id that follows from the parts of a request, so that every node chooses the same one.
-pub(crate) fn derived_lease_id(parts: &[&[u8]]) -> LeaseId {
+/// Returns the hash of the parts of a request.
+pub(crate) fn digest_of(parts: &[&[u8]]) -> [u8; 32] {
     let mut hash = Sha256::new();
     for part in parts {
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
     }
-    let digest = hash.finalize();
-    let number = digest
+    hash.finalize().into()
+}
+
+/// Returns an id that follows from the parts of a request, so that every node chooses the same one.
+pub(crate) fn derived_lease_id(parts: &[&[u8]]) -> LeaseId {
+    let number = digest_of(parts)
         .iter()
         .fold(0, |number, byte| (number << 8) | u64::from(*byte));
     // Programs that read JSON can represent 53 bits exactly.
@@ -115,10 +121,18 @@ impl Concord {
             grant = grant.idempotency_key(key);
         }
         // A node of an earlier release may have answered the first attempt, with another id.
-        let granted = grant.await?;
+        let granted = match grant.await {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists && lease.earlier_polls > 0 => {
+                self.lease_keep_alive(lease.id).await?
+            }
+            granted => granted?,
+        };
         let mut txn = self.draft(build(granted.id));
         if lease.idempotency_key.is_some() {
-            txn = txn.idempotency_key(format!("the keys of lease {}", granted.id));
+            txn = txn.idempotency_key(match lease.earlier_polls {
+                0 => format!("the keys of lease {}", granted.id),
+                polls => format!("the keys of lease {} after {polls} polls", granted.id),
+            });
         }
         let done = txn.await;
         let is_unused = match &done {
@@ -131,14 +145,6 @@ impl Concord {
             with_write_id(None, self.abandon_lease(granted.id)).await;
         }
         Ok((granted, done?))
-    }
-
-    /// Revokes a lease that was granted for a key which is no longer needed. If that fails, the lease expires.
-    pub(crate) async fn abandon_lease(&self, lease: LeaseId) {
-        let revoke = |concord: Self| async move { concord.lease_revoke(lease).await };
-        if let Err(error) = Self::within_rate(self.request_timeout(), || self.undoing(revoke)).await {
-            tracing::debug!(%error, lease = lease.get(), "cannot revoke the lease: it will expire");
-        }
     }
 
     /// Sends a write that undoes an earlier one of the same request. If the caller has lost its rights or spent its quota

@@ -78,6 +78,30 @@ pub(super) struct Remote {
     pub(super) guest: Option<Arc<Opaque<GuestHandle>>>,
 }
 
+/// A remote handle that ends with its background state. Its owner must not outlast that for long, because it keeps the
+/// connections.
+#[derive(Debug)]
+pub(super) struct WeakRemote {
+    calls: Calls,
+    background: std::sync::Weak<Opaque<Background>>,
+    position: Arc<Mutex<Option<Position>>>,
+    #[cfg(feature = "embedded")]
+    guest: Option<Arc<Opaque<GuestHandle>>>,
+}
+
+impl WeakRemote {
+    pub(super) fn upgrade(&self) -> Option<Concord> {
+        Some(Concord(Backend::Remote(Remote {
+            calls: self.calls.clone(),
+            background: self.background.upgrade()?,
+            once: None,
+            position: Arc::clone(&self.position),
+            #[cfg(feature = "embedded")]
+            guest: self.guest.clone(),
+        })))
+    }
+}
+
 /// The position of the log that the ids of writes contain.
 #[derive(Debug)]
 struct Position {
@@ -148,6 +172,16 @@ impl Remote {
         _: super::read::Needs,
     ) -> super::Operation<'a, Result<crate::answer::Answer<Option<crate::answer::Entry>>, Error>> {
         call::get(db, plan, key, None)
+    }
+
+    pub(super) fn downgrade(&self) -> WeakRemote {
+        WeakRemote {
+            calls: self.calls.clone(),
+            background: Arc::downgrade(&self.background),
+            position: Arc::clone(&self.position),
+            #[cfg(feature = "embedded")]
+            guest: self.guest.clone(),
+        }
     }
 
     pub(super) fn with_token(&self, token: &str) -> Concord {

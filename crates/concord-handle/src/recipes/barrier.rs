@@ -10,6 +10,7 @@ use super::claim::{Application, Claim};
 use super::guard::{Guard, applies, within};
 use super::line::{Freshness, Holder, Line, end_of};
 use super::name::{Kind, Place};
+use crate::answer::Entry;
 use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
 
@@ -109,23 +110,28 @@ impl Barrier {
         Ok(self.concord.exists(key).await?.into_inner())
     }
 
-    /// Waits until the barrier is open. The wait continues while the cluster has no leader. To limit it, use
-    /// [`Barrier::wait_within`].
+    /// Waits until the barrier opens, even if it is closed again at once. The wait continues while the cluster has no
+    /// leader. To limit it, use [`Barrier::wait_within`].
     ///
     /// # Errors
     ///
     /// `invalid_request` for an invalid name; otherwise those of [`Concord::get`] and [`Concord::watch`].
     pub async fn wait(&self) -> Result<(), Error> {
         let key = self.place.clone()?.shared();
+        let mut first_closed_at = None;
         loop {
-            let closed = self
-                .concord
-                .patiently(|| self.concord.exists(&key).into_future())
-                .await?;
-            if !closed.data {
+            let read = || self.concord.get(&key).uncached().into_future();
+            let found = self.concord.patiently(read).await?;
+            let Some(closed_at) = found.as_ref().map(Entry::create_revision) else {
                 return Ok(());
+            };
+            // A later key shows that the barrier was open in between. One from a backup or from another cluster does not.
+            let cluster = self.concord.cluster_changes();
+            match first_closed_at {
+                Some((known, first)) if known == cluster && closed_at > first => return Ok(()),
+                Some(_) | None => first_closed_at = Some((cluster, closed_at)),
             }
-            end_of(&self.concord, key.as_bytes(), closed.revision).await?;
+            end_of(&self.concord, key.as_bytes(), found.revision).await?;
         }
     }
 
@@ -171,6 +177,9 @@ impl DoubleBarrier {
                 "the count of a double barrier must be 1 or more",
             ));
         }
+        // The key of an attempt that this handle has given up must not count as another client.
+        let queue = self.application.place.clone()?.prefix();
+        self.application.concord.wait_for_abandoned(&queue).await?;
         let claim = self.application.enter().await?;
         // The arrival may have let the others pass.
         let all = self.gather(&claim).await.map_err(Error::after_write)?;
@@ -253,7 +262,7 @@ impl Arrived {
     pub async fn leave(self) -> Result<(), Error> {
         let concord = self.guard.concord().clone();
         match self.guard.release().await {
-            // The lease expires after its time to live. The loop below waits for that too.
+            // The release continues in the background. The loop below waits for that too.
             Err(error) if concord.is_passing(&error) => {}
             released => released?,
         }

@@ -1,7 +1,7 @@
 //! A place in a queue: a key on a lease that this process renews until the place is no longer needed.
 //!
-//! The key never outlives the claim for long. When a claim is dropped, its lease is revoked in the background, and if
-//! that fails, the lease expires. If the client's token was revoked in the meantime, the client may no longer revoke
+//! The key never outlives the claim for long. When a claim is dropped, its lease is revoked in the background, also
+//! after an outage. If the client's token was revoked in the meantime, the client may no longer revoke
 //! the lease, so the node does it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -75,6 +75,8 @@ pub(super) struct OwnLease {
     held: HeldLease,
     /// Whether the lease was handed over, or a revocation has had its answer.
     is_done: AtomicBool,
+    /// The prefix of the queue for which the lease was granted.
+    queue: Option<String>,
     tracked: Option<TrackedLease>,
     /// Tells the cluster that has granted the lease.
     pub(super) cluster_changes: u64,
@@ -94,6 +96,7 @@ impl OwnLease {
                 id: held.id(),
                 held,
                 is_done: AtomicBool::new(false),
+                queue: None,
                 tracked: None,
                 runtime: Handle::current(),
             })
@@ -139,6 +142,13 @@ impl OwnLease {
         self.held.stop_renewals();
         let revoke = || self.concord.lease_revoke(self.id);
         let revoked = Concord::within_rate(self.concord.request_timeout(), revoke).await;
+        if revoked
+            .as_ref()
+            .is_err_and(|error| self.concord.is_passing(error))
+        {
+            // This was the first attempt, so only the retries remain.
+            drop(self.concord.abandon_lease_in(self.id, self.queue.clone()));
+        }
         // Not before: if this future is dropped early, the lease is revoked in the background.
         self.is_done.store(true, Ordering::Relaxed);
         revoked.map(|_| ())
@@ -151,9 +161,10 @@ impl Drop for OwnLease {
             return;
         }
         self.held.stop_renewals();
-        let (concord, lease, tracked) = (self.concord.clone(), self.id, self.tracked.take());
+        let revocation = self.concord.abandon_lease_in(self.id, self.queue.take());
+        let tracked = self.tracked.take();
         self.runtime.spawn(carried(async move {
-            concord.abandon_lease(lease).await;
+            revocation.await;
             // A shutdown directly after the drop still revokes the lease.
             drop(tracked);
         }));
@@ -229,13 +240,16 @@ impl Application {
     pub(crate) async fn enter_if(&self, conditions: Vec<When>) -> Result<Option<Claim>, Error> {
         let (place, value) = (self.place.clone()?, self.value.clone()?);
         self.check_rights(&place).await?;
-        let lease = match self.lease {
+        let mut lease = match self.lease {
             Some(lease) => Lease::Theirs(lease),
             None if self.ends_at_shutdown => {
                 Lease::Ours(OwnLease::take_tracked(&self.concord, self.ttl).await?)
             }
             None => Lease::Ours(OwnLease::take(&self.concord, self.ttl).await?),
         };
+        if let Lease::Ours(own) = &mut lease {
+            own.queue = Some(place.prefix());
+        }
         let txn = entrance::transaction(&place, &self.role, lease.id(), &value, &conditions);
         let mut claim = self.claim(lease)?;
         Ok(claim.put(txn).await?.then_some(claim))

@@ -4,6 +4,7 @@
 //! outlives its keys. A lease that a request has granted ends with its last key, in the state machine.
 
 mod acquire;
+mod polls;
 
 use concord_core::command::Command;
 use concord_core::ids::{LeaseId, Revision};
@@ -78,14 +79,24 @@ impl ClientKey {
         })
     }
 
-    /// Deletes the key, and no other one. Returns the revision of that.
+    /// Deletes the key, and no other one. With a `token`, the key must have that fencing token. Returns the revision of that.
     ///
     /// # Errors
     ///
     /// `lease_not_found` if the lease does not have the key; otherwise those of [`Concord::put`].
-    pub async fn release(&self, idempotency_key: Option<&[u8]>) -> Result<Revision, Error> {
-        let is_own = key(&self.key).lease().is(self.lease);
-        let release = Transaction::new().when(is_own).then(key(&self.key).delete());
+    pub async fn release(
+        &self,
+        token: Option<Revision>,
+        idempotency_key: Option<&[u8]>,
+    ) -> Result<Revision, Error> {
+        let mut release = Transaction::new().when(key(&self.key).lease().is(self.lease));
+        // I38: all acquisitions with one lease have the same key. Only the token keeps a late release from ending a later one.
+        if let Some(token) = token
+            && !mutant!("release-ignores-its-token")
+        {
+            release = release.when(key(&self.key).create_revision().is(token));
+        }
+        let release = release.then(key(&self.key).delete());
         let done = send(&self.concord, release, idempotency_key).await?;
         if !done.succeeded {
             return Err(self.not_held());

@@ -145,8 +145,8 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// `lease_not_found` if the guard was already lost; otherwise those of [`Concord::lease_revoke`]. In that case
-    /// the lease expires after its time to live.
+    /// `lease_not_found` if the guard was already lost; otherwise those of [`Concord::lease_revoke`]. After an
+    /// outage, the release continues in the background. After any other error, the lease expires.
     pub async fn release(self) -> Result<(), Error> {
         self.claim.release().await
     }

@@ -335,6 +335,7 @@ impl Entry {
                 id: concord.next_lease_id()?,
                 ttl: self.ttl,
                 idempotency_key: None,
+                earlier_polls: 0,
             })
         };
         let creation = |lease| self.creation(lease, value);

@@ -1,4 +1,4 @@
-//! Tests of what callers with limited permissions see.
+//! Tests of barriers, and of what callers with limited permissions see.
 
 use futures::TryStreamExt as _;
 
@@ -43,5 +43,23 @@ async fn a_name_that_the_caller_may_not_read_does_not_appear_free() {
     web.deregister().await.unwrap();
     leader.resign().await.unwrap();
     lock.release().await.unwrap();
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_barrier_that_is_closed_again_at_once_releases_all_who_have_waited() {
+    let db = crate::tests::link::open().await;
+    let barrier = db.barrier("batch");
+    barrier.close().await.unwrap();
+    let mut waiters = std::pin::pin!(futures::future::try_join_all((0..12).map(|_| barrier.wait())));
+    // The read of a single node needs no wait, but the node may still confirm its leadership.
+    assert!(barrier.is_closed().await.unwrap());
+    let short = std::time::Duration::from_millis(200);
+    assert!(tokio::time::timeout(short, &mut waiters).await.is_err());
+    barrier.open().await.unwrap();
+    barrier.close().await.unwrap();
+    let released = tokio::time::timeout(crate::tests::link::PATIENCE, waiters).await;
+    released.expect("some clients still wait").unwrap();
+    assert!(!barrier.wait_within(short).await.unwrap());
     db.shutdown().await.unwrap();
 }

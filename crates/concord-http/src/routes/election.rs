@@ -154,11 +154,8 @@ pub(crate) async fn resign(
     _: NoConditions,
     idempotency: IdempotencyHeader,
 ) -> ApiResult {
-    hold::release(
-        hold::key_of(&app, Kind::Election, &name, params.lease)?,
-        idempotency,
-    )
-    .await
+    let key = hold::key_of(&app, Kind::Election, &name, params.lease)?;
+    hold::release(key, params.token, idempotency).await
 }
 
 /// Returns the leader and the other candidates, in order.

@@ -77,6 +77,9 @@ pub(crate) struct LeaseOfBody {
 pub(crate) struct LeaseOfParams {
     /// The lease of the holder.
     pub(crate) lease: u64,
+    /// The fencing token of the acquisition or registration to end. Send it if you use the lease again, because a
+    /// delayed request could otherwise end a later one.
+    pub(crate) token: Option<u64>,
 }
 
 fn held_body(name: String, held: &Held) -> HeldBody {
@@ -197,8 +200,9 @@ pub(crate) struct ReleasedBody {
 }
 
 /// Deletes the key of a holder, a waiting client or an instance.
-pub(crate) async fn release(key: ClientKey, idempotency: IdempotencyHeader) -> ApiResult {
-    let revision = key.release(idempotency.bytes()).await?;
+pub(crate) async fn release(key: ClientKey, token: Option<u64>, idempotency: IdempotencyHeader) -> ApiResult {
+    let token = token.map(Revision::new);
+    let revision = key.release(token, idempotency.bytes()).await?;
     let answer = ReleasedBody {
         revision: revision.get(),
     };

@@ -78,7 +78,8 @@ pub(crate) async fn release(
     _: NoConditions,
     idempotency: IdempotencyHeader,
 ) -> ApiResult {
-    hold::release(hold::key_of(&app, Kind::Lock, &name, params.lease)?, idempotency).await
+    let key = hold::key_of(&app, Kind::Lock, &name, params.lease)?;
+    hold::release(key, params.token, idempotency).await
 }
 
 #[derive(Debug, Default, Deserialize, IntoParams)]

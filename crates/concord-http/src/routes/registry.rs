@@ -184,7 +184,7 @@ pub(crate) async fn deregister(
 ) -> ApiResult {
     let lease = hold::lease_id(params.lease)?;
     let key = app.concord.registry().client_key(&service, &instance, lease)?;
-    hold::release(key, idempotency).await
+    hold::release(key, params.token, idempotency).await
 }
 
 /// The instances of a service.

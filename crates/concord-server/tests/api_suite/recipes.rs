@@ -7,6 +7,7 @@ mod discovery;
 pub(crate) mod elections;
 pub(crate) mod failover;
 mod http;
+mod late_copies;
 pub(crate) mod locks;
 pub(crate) mod rates;
 pub(crate) mod registry;

@@ -8,7 +8,7 @@
 //!
 //! A request with a write id or an idempotency key may have copies. They all get the reply to the same write, and so share
 //! one key. One copy may report a success while another one gives up. So a key leaves the queue only while an earlier one is
-//! still in front of it.
+//! still in front of it. Not here: which write a poll with an idempotency key makes (`polls`).
 
 use std::time::Duration;
 
@@ -17,8 +17,9 @@ use concord_core::mutant;
 use concord_node::rates::counted_once;
 use tokio::runtime::Handle;
 
-use super::{Held, unconfirmed, with_lease_of_client};
-use crate::concord::new_lease::{NewLease, derived_lease_id};
+use super::polls::{Poll, Polls};
+use super::{Held, send, unconfirmed, with_lease_of_client};
+use crate::concord::new_lease::NewLease;
 use crate::concord::retried::has_write_id;
 use crate::concord::write_id::with_write_id;
 use crate::concord::{Concord, Leased, carried};
@@ -27,7 +28,10 @@ use crate::recipes::claim::{Application, Claim};
 use crate::recipes::entrance::{self, Entered};
 use crate::recipes::guard::within;
 use crate::recipes::line::{Freshness, Holder, Line};
-use crate::txn::{Transaction, key, prefix};
+use crate::txn::{StepResult, Transacted, Transaction, key, prefix};
+
+const HAS_ENDED: &str =
+    "the request with this idempotency key has ended and holds nothing: use a new key to try again";
 
 impl Application {
     /// Acquires the name for a client, at once or within `wait`. Without a lease, the request grants one.
@@ -42,42 +46,59 @@ impl Application {
         wait: Duration,
         idempotency_key: Option<&[u8]>,
     ) -> Result<Held, Error> {
-        // With a lease of the client, a retry gets the same key anyway.
-        let idempotency_key = idempotency_key.filter(|_| self.lease.is_none());
-        let retry = match idempotency_key {
+        let is_ignored = self.lease.is_some() && mutant!("own-lease-drops-the-idempotency-key");
+        let acquire = async {
+            self.check_hold().await?;
+            if let Some(name) = idempotency_key
+                && !is_ignored
+            {
+                return Box::pin(async { Polls::new(self, wait, name).await?.acquire().await }).await;
+            }
+            match self.attempt(wait, None).await? {
+                Outcome::Acquired(held) => Ok(held),
+                Outcome::OverQuota(error) => Err(error),
+                Outcome::Taken | Outcome::GaveUpEarlier => Err(self.held_by_another().await),
+            }
+        };
+        counted_once(acquire).await
+    }
+
+    /// Enters the queue with one write, and waits there.
+    pub(super) async fn attempt(&self, wait: Duration, poll: Option<&Poll>) -> Result<Outcome, Error> {
+        let retry = match poll {
             Some(_) => Retry::IdempotencyKey,
             None if has_write_id() => Retry::WriteId,
             None => Retry::None,
         };
-        let acquire = async {
-            self.check_hold().await?;
-            let mut cleanup = Cleanup(None);
-            let Some((lease, entered)) = self.write_key(wait, idempotency_key, &mut cleanup).await? else {
-                return Err(self.held_by_another().await);
-            };
-            let queued = Queued {
-                application: self,
-                claim: self.claim_of_client(lease.id, entered.token)?,
-                lease,
-                entered,
-                retry,
-                wait,
-            };
-            // The further writes may be repeated, and after a long wait the id would be too old.
-            let outcome = with_write_id(None, Box::pin(queued.settle())).await;
-            if !outcome.as_ref().is_err_and(Error::may_have_written) {
-                cleanup.0 = None;
-            }
-            outcome
+        let mut cleanup = Cleanup(None);
+        let (lease, entered) = match self.write_key(wait, poll, &mut cleanup).await {
+            Ok(Some(written)) => written,
+            Ok(None) => return Ok(Outcome::Taken),
+            Err(error) if error.kind() == ErrorKind::QuotaExceeded => return Ok(Outcome::OverQuota(error)),
+            Err(error) => return Err(error),
         };
-        counted_once(acquire).await
+        let queued = Queued {
+            application: self,
+            claim: self.claim_of_client(lease.id, entered.token)?,
+            lease,
+            entered,
+            retry,
+            poll,
+            wait,
+        };
+        // The further writes may be repeated, and after a long wait the id would be too old.
+        let outcome = with_write_id(None, Box::pin(queued.settle())).await;
+        if !outcome.as_ref().is_err_and(Error::may_have_written) {
+            cleanup.0 = None;
+        }
+        outcome
     }
 
     /// Enters the queue. Returns `None` if the request does not wait, and another client is there.
     async fn write_key(
         &self,
         wait: Duration,
-        idempotency_key: Option<&[u8]>,
+        poll: Option<&Poll>,
         cleanup: &mut Cleanup,
     ) -> Result<Option<(Leased, Entered)>, Error> {
         let concord = &self.concord;
@@ -85,24 +106,23 @@ impl Application {
         let value = self.value.clone()?;
         let conditions = Vec::from_iter(wait.is_zero().then(|| entrance::is_empty(&place)));
         let build = |lease| entrance::transaction(&place, "", lease, &value, &conditions);
+        let idempotency_key = poll.map(|poll| poll.entry_key.as_slice());
         if let Some(id) = self.lease {
-            let enter = async { Ok(Entered::of(&concord.draft(build(id)).await?, id)) };
+            let enter = async { Ok(Entered::of(&send(concord, build(id), idempotency_key).await?, id)) };
             return with_lease_of_client(concord, id, enter).await;
         }
-        let id = match idempotency_key {
-            Some(name) => {
-                let caller = concord.whoami().await?.principal;
-                derived_lease_id(&[caller.as_bytes(), name, place.prefix().as_bytes(), value.bytes()])
-            }
+        let id = match poll {
+            Some(poll) => poll.lease,
             None => concord.next_lease_id()?,
         };
-        if idempotency_key.is_none() && !has_write_id() {
+        if poll.is_none() && !has_write_id() {
             cleanup.0 = Some((concord.clone(), id));
         }
         let lease = NewLease {
             id,
             ttl: self.ttl,
             idempotency_key,
+            earlier_polls: poll.map_or(0, |poll| poll.number),
         };
         let written = concord.transact_with_new_lease(lease, build).await;
         let entered =
@@ -115,6 +135,18 @@ impl Application {
         }
         entered
     }
+}
+
+/// The result of one attempt. With an idempotency key, it may be the remembered result of an earlier request.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Acquired(Held),
+    /// The write has found another client, and has not entered the queue.
+    Taken,
+    /// A quota has refused the write.
+    OverQuota(Error),
+    /// An earlier request with this idempotency key has waited, and has left the queue before it was the first.
+    GaveUpEarlier,
 }
 
 /// How the store recognizes a copy of the request.
@@ -133,7 +165,7 @@ impl Drop for Cleanup {
         if let Some((concord, lease)) = self.0.take()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(carried(async move { concord.abandon_lease(lease).await }));
+            runtime.spawn(carried(concord.abandon_lease(lease)));
         }
     }
 }
@@ -145,6 +177,7 @@ struct Queued<'a> {
     lease: Leased,
     entered: Entered,
     retry: Retry,
+    poll: Option<&'a Poll>,
     wait: Duration,
 }
 
@@ -165,14 +198,14 @@ impl Queued<'_> {
         self.application.lease.is_some()
     }
 
-    async fn settle(self) -> Result<Held, Error> {
+    async fn settle(self) -> Result<Outcome, Error> {
         if mutant!("acquire-reads-after-its-write") {
             concord_node::rates::counted_once(async { self.concord().lease_info(self.lease.id).await })
                 .await?;
         }
         // I38: the answer comes from the write. But the reply to a copy may be old, and its key may have ended since.
         if self.entered.is_first && self.retry == Retry::None {
-            return Ok(self.held(self.lease));
+            return Ok(Outcome::Acquired(self.held(self.lease)));
         }
         match self
             .concord()
@@ -180,9 +213,10 @@ impl Queued<'_> {
             .await
             .flatten()
         {
-            Ok(Position::First) => self.hand_over().await,
+            Ok(Position::First) => self.hand_over().await.map(Outcome::Acquired),
+            Ok(Position::Gone) if self.gave_up_earlier().await? => Ok(Outcome::GaveUpEarlier),
             Ok(Position::Gone) => Err(self.ended()),
-            Ok(Position::Behind(holder)) => self.give_up(holder).await,
+            Ok(Position::Behind(holder)) => self.give_up(holder).await.map(Outcome::Acquired),
             Err(error) => Err(self.fail(error).await),
         }
     }
@@ -271,14 +305,48 @@ impl Queued<'_> {
         if is_outage {
             return unconfirmed(error);
         }
-        match self.leave().await {
-            Ok(Position::Behind(_) | Position::Gone) => error,
-            Ok(Position::First) | Err(_) => unconfirmed(error),
+        if is_of_node && self.retry != Retry::None {
+            // I38: the node shuts down, and a retry at another one continues from this place.
+            let message = format!(
+                "{}: repeat the request at another node to keep its place",
+                error.message()
+            );
+            return error.with_message(message).after_write();
         }
+        let has_left = match self.retry == Retry::None && !self.has_lease_of_client() {
+            true => self.revoke().await,
+            false => matches!(self.leave().await, Ok(Position::Behind(_) | Position::Gone)),
+        };
+        if has_left { error } else { unconfirmed(error) }
+    }
+
+    /// Revokes a lease that no client knows, even if its key is the first by now. Returns whether it has ended.
+    async fn revoke(&self) -> bool {
+        let revoke = |concord: Concord| async move { concord.lease_revoke(self.lease.id).await };
+        let revoked = self.concord().undoing(revoke).await;
+        revoked.map_or_else(|error| error.kind() == ErrorKind::LeaseNotFound, |_| true)
     }
 
     /// Deletes the key unless it is the first one.
     async fn leave(&self) -> Result<Position, Error> {
+        Ok(match self.delete_unless_first().await?.succeeded {
+            true => Position::First,
+            false => Position::Gone,
+        })
+    }
+
+    /// Returns whether a key that is gone has left the queue by [`Queued::leave`], so that no copy has reported a success.
+    ///
+    /// The store remembers the reply to that write. If there was none, this one finds no key and changes nothing.
+    async fn gave_up_earlier(&self) -> Result<bool, Error> {
+        if self.poll.is_none() || self.wait.is_zero() {
+            return Ok(false);
+        }
+        let done = self.delete_unless_first().await?;
+        Ok(matches!(done.results.first(), Some(StepResult::Transacted(delete)) if delete.succeeded))
+    }
+
+    async fn delete_unless_first(&self) -> Result<Transacted, Error> {
         let token = self.entered.token;
         let is_own = || key(self.claim.key()).create_revision().is(token);
         let before = Revision::new(token.get().saturating_sub(1));
@@ -291,14 +359,12 @@ impl Queued<'_> {
                     .when(is_own())
                     .then(key(self.claim.key()).delete()),
             );
-        let send = |concord: Concord| {
-            let txn = txn.clone();
-            async move { concord.draft(txn).await }
+        let idempotency_key = self.poll.map(|poll| poll.exit_key(token));
+        let write = |concord: Concord| {
+            let (txn, idempotency_key) = (txn.clone(), idempotency_key.as_deref());
+            async move { send(&concord, txn, idempotency_key).await }
         };
-        Ok(match self.concord().undoing(send).await?.succeeded {
-            true => Position::First,
-            false => Position::Gone,
-        })
+        self.concord().undoing(write).await
     }
 
     fn held(&self, lease: Leased) -> Held {
@@ -318,16 +384,17 @@ impl Queued<'_> {
         match self.retry {
             // An earlier copy may have reported a success.
             Retry::WriteId => unconfirmed(self.claim.lost_error()),
+            Retry::IdempotencyKey if self.has_lease_of_client() => {
+                self.claim.lost_error().with_message(HAS_ENDED)
+            }
             Retry::None | Retry::IdempotencyKey => self.ended_while_waiting(self.claim.lost_error()),
         }
     }
 
     fn ended_while_waiting(&self, error: Error) -> Error {
-        if self.retry != Retry::IdempotencyKey {
+        if self.retry != Retry::IdempotencyKey || self.has_lease_of_client() {
             return error;
         }
-        let message =
-            "the request with this idempotency key has ended and holds nothing: use a new key to try again";
-        Error::new(ErrorKind::ConditionFailed, message)
+        Error::new(ErrorKind::ConditionFailed, HAS_ENDED)
     }
 }

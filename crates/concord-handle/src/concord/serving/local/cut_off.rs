@@ -51,7 +51,7 @@ impl Local {
     }
 
     /// Fails if the node is a running member that is not ready and has no leader.
-    pub(super) fn check_not_cut_off(&self) -> Result<(), Error> {
+    pub(in crate::concord) fn check_not_cut_off(&self) -> Result<(), Error> {
         // The status costs more than a call, so a good result counts for a while.
         let connected_at = &self.handle_state::<Background>().connected_at;
         if connected_at

@@ -1,0 +1,215 @@
+//! I38: the copy of a request does no harm, however late it arrives, and its sender keeps its place.
+
+use serde_json::{Value as Json, json};
+
+use super::until_in_line;
+use crate::api_suite::access::paths::{ask, root};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::wire::{Reply, send};
+
+/// Sends a request with this further header, unless that is empty.
+async fn request(url: &str, line: &str, header: &str, body: &Json) -> Reply {
+    let (method, path) = line.split_once(' ').unwrap();
+    let headers = format!("content-type: application/json\r\n{header}");
+    let body = if body.is_null() {
+        String::new()
+    } else {
+        body.to_string()
+    };
+    send(
+        url,
+        method,
+        &format!("/api/v1/{path}"),
+        headers.trim_end(),
+        body.as_bytes(),
+    )
+    .await
+}
+
+fn data(reply: &Reply) -> Json {
+    assert_eq!(reply.status, 200, "{}", reply.json());
+    reply.json()["data"].take()
+}
+
+async fn plain(url: &str, line: &str) -> Reply {
+    request(url, line, "", &Json::Null).await
+}
+
+async fn grant(url: &str) -> Json {
+    data(&request(url, "POST leases", "", &json!({"ttl": "5m"})).await)["id"].take()
+}
+
+async fn take(url: &str) -> Json {
+    data(&request(url, "POST locks/x", "", &json!({"ttl": "5m"})).await)
+}
+
+async fn release(url: &str, held: &Json) {
+    data(&plain(url, &format!("DELETE locks/x?lease={}", held["lease"])).await);
+}
+
+async fn holder(url: &str) -> Json {
+    data(&plain(url, "GET locks/x").await)["holder"].take()
+}
+
+#[tokio::test]
+async fn i38_a_release_with_an_earlier_token_leaves_the_next_acquisition_alone() {
+    let cluster = Cluster::start(1).await;
+    let url = &cluster.url(0);
+    let lease = grant(url).await;
+    for (method, path, body) in [
+        ("POST", "locks/x", json!({"lease": lease})),
+        ("POST", "elections/x", json!({"lease": lease, "value": "v"})),
+        (
+            "PUT",
+            "services/x/instances/a",
+            json!({"lease": lease, "value": "v"}),
+        ),
+    ] {
+        let acquire =
+            async || data(&request(url, &format!("{method} {path}"), "", &body).await)["token"].take();
+        let release =
+            async |token: &Json| plain(url, &format!("DELETE {path}?lease={lease}&token={token}")).await;
+        let first = acquire().await;
+        data(&release(&first).await);
+        let second = acquire().await;
+        let before = cluster.node(0).revision();
+        for token in [first, json!(0), json!(u64::MAX)] {
+            let late = release(&token).await;
+            assert_eq!(
+                (late.status, &*late.code()),
+                (404, "lease_not_found"),
+                "{path} {token}"
+            );
+        }
+        for token in [json!(true), json!(-1), json!(1.5)] {
+            assert_eq!(release(&token).await.status, 400, "{path} {token}");
+        }
+        assert_eq!(cluster.node(0).revision(), before);
+        data(&release(&second).await);
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn i38_a_late_acquisition_with_an_idempotency_key_takes_nothing() {
+    let cluster = Cluster::start(1).await;
+    let url = &cluster.url(0);
+    let lease = grant(url).await;
+    let bodies = [json!({"lease": lease}), json!({"lease": lease, "wait": "1m"})];
+    for (number, body) in bodies.iter().enumerate() {
+        let key = &format!("idempotency-key: {number}");
+        let held = data(&request(url, "POST locks/x", key, body).await);
+        assert_eq!(
+            data(&request(url, "POST locks/x", key, body).await)["token"],
+            held["token"]
+        );
+        let without_wait = request(url, "POST locks/x", key, &json!({"lease": lease})).await;
+        assert_eq!(data(&without_wait)["token"], held["token"]);
+
+        // The release may have the same key.
+        data(&request(url, &format!("DELETE locks/x?lease={lease}"), key, &Json::Null).await);
+        let late = request(url, "POST locks/x", key, body).await;
+        assert_eq!(late.code(), "lease_not_found");
+        assert!(
+            late.json()["error"]["message"]
+                .as_str()
+                .unwrap()
+                .contains("use a new key")
+        );
+        assert_eq!(holder(url).await, Json::Null);
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn polls_with_one_idempotency_key_get_the_lock_once_at_any_node() {
+    let cluster = Cluster::start(3).await;
+    let urls = [0, 1, 2].map(|place| cluster.url(place));
+    let lease = grant(&urls[0]).await;
+    let bodies = [
+        json!({"lease": lease}),
+        json!({"ttl": "5m"}),
+        json!({"lease": lease, "wait": "5ms"}),
+        json!({"ttl": "5m", "wait": "5ms"}),
+    ];
+    for (number, body) in bodies.iter().enumerate() {
+        let key = &format!("idempotency-key: {number}");
+        let rival = take(&urls[0]).await;
+        for url in &urls {
+            let refused = request(url, "POST locks/x", key, body).await;
+            assert_eq!(refused.json()["error"]["details"]["token"], rival["token"]);
+        }
+        release(&urls[0], &rival).await;
+        let held = data(&request(&urls[1], "POST locks/x", key, body).await);
+        for url in &urls {
+            assert_eq!(
+                data(&request(url, "POST locks/x", key, body).await)["token"],
+                held["token"]
+            );
+        }
+        release(&urls[0], &held).await;
+        for url in &urls {
+            assert_ne!(request(url, "POST locks/x", key, body).await.status, 200);
+            assert_eq!(holder(url).await, Json::Null);
+        }
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_spent_quota_does_not_answer_a_later_poll_with_the_same_key() {
+    let cluster = Cluster::start_with_auth(1).await;
+    let url = &cluster.url(0);
+    root(url, "POST", "/tenants", r#"{"id":"acme","max_keys":1}"#).await;
+    let issued = root(url, "POST", "/tokens", r#"{"roles":["tenant_acme"]}"#).await;
+    let token = issued["token"].as_str().unwrap();
+    let lease = data(&ask(url, token, "POST", "/leases", r#"{"ttl":"5m"}"#).await)["id"].take();
+    data(&ask(url, token, "PUT", "/kv/acme:full", r#"{"value":1}"#).await);
+    let headers = format!("authorization: Bearer {token}\r\nidempotency-key: one");
+    let poll = async || request(url, "POST locks/acme%23x", &headers, &json!({"lease": lease})).await;
+    for _ in 0..3 {
+        assert_eq!(poll().await.code(), "quota_exceeded");
+    }
+    root(url, "DELETE", "/kv/acme:full", "").await;
+    data(&poll().await);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn i38_at_a_shutdown_only_a_waiter_that_can_retry_keeps_its_place() {
+    let cluster = Cluster::start(3).await;
+    let (stopping, other) = (&cluster.url(1), &cluster.url(2));
+    let held = take(other).await;
+    let position = data(&plain(other, "GET write-position").await)["position"].take();
+    let headers = [
+        "idempotency-key: one".to_owned(),
+        format!("x-concord-write-id: {position}-{:032x}", 1),
+        String::new(),
+    ];
+    let body = &json!({"ttl": "5m", "wait": "5m"});
+    let lock = cluster.node(2).lock("x");
+    let mut waiters = Vec::new();
+    for header in headers.clone() {
+        let (url, body) = (stopping.clone(), body.clone());
+        waiters.push(tokio::spawn(async move {
+            request(&url, "POST locks/x", &header, &body).await
+        }));
+        until_in_line(&lock, waiters.len() + 1).await;
+    }
+    let line = lock.line().await.unwrap();
+    cluster.node(1).shutdown().await.unwrap();
+    for (waiter, keeps_place) in waiters.into_iter().zip([true, true, false]) {
+        let error = waiter.await.unwrap().json()["error"].take();
+        assert_eq!(error["code"], "shutting_down");
+        assert_eq!(error["details"]["may_have_written"], keeps_place);
+    }
+
+    release(other, &held).await;
+    for (header, place) in headers[..2].iter().zip(&line[1..]) {
+        let held = data(&request(other, "POST locks/x", header, body).await);
+        assert_eq!(held["token"], place.token.get());
+        release(other, &held).await;
+    }
+    assert_eq!(holder(other).await, Json::Null);
+    cluster.stop().await;
+}
