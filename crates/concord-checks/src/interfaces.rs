@@ -1,8 +1,12 @@
-//! Two rules for the clients of an interface: a definite refusal leaves nothing behind, and a client whose node is cut off
-//! learns it. [`locks`](crate::locks) checks that these clients hold a lock one at a time.
+//! The rules for the clients of an interface: a definite refusal leaves nothing behind, a late copy of a request does no harm,
+//! and a client whose node is cut off learns it.
+//! [`locks`](crate::locks) checks that these clients hold a lock one at a time.
 
 use std::ops::Range;
 
+use concord_core::view::ChangeKind;
+
+use crate::history::Acquired;
 use crate::ledger::Ledger;
 
 /// How long a node that is cut off may keep a client waiting.
@@ -17,6 +21,17 @@ pub struct Refusal {
     pub since: u64,
     /// The error, for the message.
     pub error: String,
+}
+
+/// A lock or a leadership that a client has got, and that no other client deletes.
+#[derive(Clone, Debug)]
+pub struct Tenure {
+    /// The key and its token.
+    pub holder: Acquired,
+    /// A revision that the store had before the client began to release the key, or to revoke its lease.
+    pub held_upto: u64,
+    /// The value of the request, if the store can recognize its copies. No other request has the same one.
+    pub value: Option<String>,
 }
 
 /// The time from a request, or from an event of a stream, to the next thing that the client has received.
@@ -48,6 +63,8 @@ pub enum End {
 pub struct Experience {
     /// The definite refusals.
     pub refusals: Vec<Refusal>,
+    /// What the holders have got.
+    pub tenures: Vec<Tenure>,
     /// The waits of requests that have not asked for `eventual`.
     pub waits: Vec<Wait>,
     /// Each node that could reach no other one, and when.
@@ -65,6 +82,35 @@ impl Experience {
             }
         }
         Ok(self.refusals.len() as u64)
+    }
+
+    /// Checks that only its own later release or the end of its lease ends the key of a holder, and that no copy of its request
+    /// creates another one. Returns the number of holders.
+    pub fn check_tenures(&self, ledger: &Ledger) -> Result<u64, String> {
+        for tenure in &self.tenures {
+            let Acquired { key, token, .. } = &tenure.holder;
+            for revision in token + 1..=ledger.last() {
+                for event in ledger.changes(revision) {
+                    let ended = event.previous.as_ref().map(|record| record.create_revision.get());
+                    let is_deleted =
+                        event.kind == ChangeKind::Delete && event.key == *key && ended == Some(*token);
+                    if is_deleted && revision <= tenure.held_upto {
+                        return Err(format!(
+                            "I38: revision {revision} has deleted the key of {tenure:?}"
+                        ));
+                    }
+                    let created = event.record.as_ref().filter(|record| record.version == 1);
+                    if tenure.value.is_some()
+                        && created.and_then(|record| record.text()) == tenure.value.as_deref()
+                    {
+                        return Err(format!(
+                            "I38: revision {revision} has repeated the request of {tenure:?}"
+                        ));
+                    }
+                }
+            }
+        }
+        Ok(self.tenures.len() as u64)
     }
 
     /// Checks that a node that is cut off soon answers only with errors. Returns how many waits it has ended so.

@@ -333,12 +333,17 @@ pub(crate) struct Plan {
 }
 
 /// The machine version of the last release.
-const LAST_RELEASED: MachineVersion = MachineVersion::NINTH;
+const LAST_RELEASED: MachineVersion = MachineVersion::TENTH;
+
+/// Returns the newest released machine version that this code can upgrade.
+fn last_earlier_version() -> MachineVersion {
+    // While the last release has the newest version, its nodes are those of every other run.
+    MachineVersion::new(LAST_RELEASED.get().min(MachineVersion::NEWEST.get() - 1))
+}
 
 /// Returns the machine version of an earlier release. The first release has version 2, and each later one the next.
 fn released_version(seed: u64) -> MachineVersion {
-    // While the last release has the newest version, its nodes are those of every other run.
-    let latest = LAST_RELEASED.get().min(MachineVersion::NEWEST.get() - 1);
+    let latest = last_earlier_version().get();
     let offset = seed / 2 % u64::from(latest - 1);
     MachineVersion::new(2 + u8::try_from(offset).expect("it is below a version"))
 }
@@ -434,12 +439,12 @@ impl Plan {
         }
     }
 
-    /// Lets clients of the HTTP routes contend with those of handles. A third of these runs begin with the last release.
+    /// Lets clients of the HTTP routes contend with those of handles. A third of these runs begin with an earlier release.
     fn add_http(&mut self) {
         (self.nodes, self.spares, self.clients_per_node) = (3, 0, 1);
         self.faults.retain(|fault| *fault != Fault::Remove);
         self.faults.push(Fault::IsolateLeader);
-        (self.rolling, self.old_version) = (self.seed / HTTP_EVERY % 3 == 1, LAST_RELEASED);
+        (self.rolling, self.old_version) = (self.seed / HTTP_EVERY % 3 == 1, last_earlier_version());
         self.workload.featured = false;
         (self.workload.has_http, self.workload.has_election) = (true, false);
         (self.workload.patience, self.workload.think_ms) = (Duration::from_secs(1), 400);

@@ -118,6 +118,10 @@ fn run_phases(world: &mut World) -> Result<(), String> {
     if world.plan().workload.has_http {
         world.cut_one_off()?;
         recover(world)?;
+        for number in 0..world.plan().nodes {
+            world.restart_gracefully(number, LIVENESS_BOUND)?;
+            recover(world)?;
+        }
     }
     // First with clients and without faults, then without clients.
     world.run_for(CALM)?;
@@ -304,6 +308,7 @@ fn check_requests(world: &World) -> Result<(), String> {
     trace.mark_times("checked: job", clients.jobs.lock().check(&ledger, clocks_jump)?);
     let experience = clients.experience.lock();
     trace.mark_times("checked: definite refusal", experience.check_refusals(&ledger)?);
+    trace.mark_times("checked: holder kept its key", experience.check_tenures(&ledger)?);
     trace.mark_times("checked: client learned of its cut", experience.check_cuts()?);
     for limited in &world.limited {
         trace.mark_times("checked: quota used up", quotas::check(limited, &ledger)?);

@@ -280,6 +280,10 @@ fn clients_of_the_http_routes_contend_under_faults() {
         "http: name acquired",
         "http: retry succeeded",
         "http: rate limited",
+        "http: first attempt delayed",
+        "http: lease reused after a late release",
+        "node stopped gracefully",
+        "checked: holder kept its key",
         "checked: definite refusal",
         "checked: client learned of its cut",
     ] {

@@ -674,4 +674,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "a release ends the lease with which its client has just acquired another lock",
         "Concord 0.9",
     ),
+    mutant(
+        "release-ignores-its-token",
+        "a late copy of a release ends the next acquisition with the same lease",
+        "Concord 0.10",
+    ),
+    mutant(
+        "own-lease-drops-the-idempotency-key",
+        "a late copy of an acquisition takes the lock again after its release",
+        "Concord 0.10",
+    ),
 ];

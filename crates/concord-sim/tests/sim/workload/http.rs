@@ -1,4 +1,5 @@
-//! Clients of the HTTP routes. They drop requests midway, repeat them at other nodes, and have a rate limit.
+//! Clients of the HTTP routes. They drop requests midway, repeat them at other nodes, and have a rate limit. A first attempt
+//! can arrive after its retry.
 
 mod contenders;
 mod followers;
@@ -25,6 +26,8 @@ const TENANT: &str = "busy";
 const OPS_PER_SEC: u64 = 6;
 /// How long a client waits for the next part of an answer. This is longer than a node that is cut off may be silent.
 const TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a node works on a delayed request, before it notices that the connection is closed.
+const LATE_REQUEST_LASTS: Duration = Duration::from_millis(200);
 
 /// A client of the routes.
 #[derive(Clone)]
@@ -103,6 +106,7 @@ impl Http {
         };
         tokio::spawn(http.clone().run_sessions(random.fork()));
         tokio::spawn(http.clone().run_applicant(random.fork()));
+        tokio::spawn(http.clone().run_returning_holder(random.fork()));
         for _ in 0..2 {
             tokio::spawn(http.clone().run_follower(random.fork()));
         }
@@ -169,6 +173,21 @@ impl Http {
     /// Sends a request to the node on its own machine.
     async fn send(&self, call: &Call) -> Answer {
         self.send_to(self.link.from, call, TIMEOUT).await
+    }
+
+    /// Sends a request that the network delays. Its client gives up at once, and never sees the answer.
+    fn send_late(&self, call: &Call, random: &mut Random) {
+        let (http, call) = (self.clone(), call.clone());
+        let node = random.index(self.link.seats);
+        let delay = random.millis(1..600);
+        self.client.trace.mark("http: first attempt delayed");
+        tokio::spawn(async move {
+            let deliver = async {
+                sleep(delay).await;
+                drop(timeout(LATE_REQUEST_LASTS, http.open(node, &call).next()).await);
+            };
+            http.client.until_stopped(deliver).await;
+        });
     }
 
     fn record_wait(&self, node: usize, call: &Call, began_ms: u64, end: End) {

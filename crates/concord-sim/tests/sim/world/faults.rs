@@ -1,6 +1,8 @@
 //! Injects faults into the world.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use concord_checks::interfaces::CUT_OFF_BOUND_MS;
@@ -32,6 +34,27 @@ impl World {
         let cut = (victim, began_ms..self.now_ms);
         self.clients.experience.lock().cuts.push(cut);
         self.network.heal();
+        Ok(())
+    }
+
+    /// Stops a node as SIGTERM does, and starts it again.
+    pub(crate) fn restart_gracefully(&mut self, number: usize, bound: Duration) -> Result<(), String> {
+        let Some(db) = self.servers.node(number) else {
+            return Ok(());
+        };
+        let has_stopped = Arc::new(AtomicBool::new(false));
+        let signal = Arc::clone(&has_stopped);
+        self.seats[number].retired = true;
+        self.spawn_at(number, async move {
+            db.shutdown().await.expect("the disk works");
+            signal.store(true, Ordering::Relaxed);
+        });
+        self.run_until("a node stops", bound, |_| has_stopped.load(Ordering::Relaxed))?;
+        self.trace.mark("node stopped gracefully");
+        self.crash(number, false);
+        self.run_for(Duration::from_millis(200))?;
+        self.seats[number].retired = false;
+        self.start(number);
         Ok(())
     }
 

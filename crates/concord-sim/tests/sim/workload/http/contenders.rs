@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::Method;
 use concord_checks::history::Acquired;
-use concord_checks::interfaces::Refusal;
+use concord_checks::interfaces::{Refusal, Tenure};
 use concord_checks::random::Random;
 use futures::future::{join, join_all};
 use serde_json::{Value as Json, json};
@@ -19,6 +19,8 @@ const TTL_MS: u64 = 2_000;
 /// How long a lease certainly lasts after a request for it was sent. The replicated clock may run faster by a hundredth.
 const CERTAIN_MS: u64 = TTL_MS - TTL_MS / 50;
 const LOCKS: usize = 3;
+/// How long a client waits for the answer to a release, before it tries another node.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(300);
 const REPORT_EVERY: Duration = Duration::from_millis(5);
 
 /// What a client asks for.
@@ -36,27 +38,109 @@ struct Session {
     certain_until_ms: u64,
 }
 
+/// A name that a client has got.
+struct Held {
+    holder: Acquired,
+    lease: u64,
+    /// The value of the request, if that has an idempotency key or a write id.
+    value: Option<String>,
+}
+
 impl Http {
     /// Shares each lease between concurrent requests.
     pub(super) async fn run_sessions(self, mut random: Random) {
         let work = async {
             loop {
                 sleep(random.millis(1..400)).await;
-                let certain_until_ms = real_ms() + CERTAIN_MS;
-                let grant = Call::new(Method::POST, "leases", json!({"ttl": format!("{TTL_MS}ms")}));
-                let Answer::Data(granted) = self.send(&grant).await else {
+                let Some(session) = self.begin_session().await else {
                     continue;
                 };
-                let session = Session {
-                    lease: granted["id"].as_u64().expect("a lease has an id"),
-                    certain_until_ms,
-                };
                 self.use_session(session, &mut random).await;
-                let revoke = Call::new(Method::DELETE, format!("leases/{}", session.lease), None);
-                self.send(&revoke).await;
+                self.end_session(session).await;
             }
         };
         self.client.until_stopped(work).await;
+    }
+
+    /// Takes one lock again and again with one lease. Copies of its earlier requests arrive meanwhile.
+    pub(super) async fn run_returning_holder(self, mut random: Random) {
+        // The other locks are seldom free, and two of these clients share one.
+        let subject = Subject::Lock(LOCKS + self.link.from % 2);
+        let work = async {
+            loop {
+                sleep(random.millis(1..200)).await;
+                let Some(session) = self.begin_session().await else {
+                    continue;
+                };
+                let mut is_release_late = false;
+                while real_ms() < session.certain_until_ms {
+                    sleep(random.millis(1..100)).await;
+                    let Some(held) = self.take(subject, Some(session.lease), &mut random).await else {
+                        break;
+                    };
+                    if is_release_late {
+                        self.client.trace.mark("http: lease reused after a late release");
+                    }
+                    self.hold_until(&held, session.certain_until_ms, &mut random)
+                        .await;
+                    is_release_late = random.chance(50);
+                    if !self
+                        .release_for_certain(subject, &held, is_release_late, &mut random)
+                        .await
+                    {
+                        break;
+                    }
+                }
+                self.end_session(session).await;
+            }
+        };
+        self.client.until_stopped(work).await;
+    }
+
+    /// Returns whether an answer shows that the key is gone. Until then, the next acquisition could get the same token.
+    async fn release_for_certain(
+        &self,
+        subject: Subject,
+        held: &Held,
+        is_late: bool,
+        random: &mut Random,
+    ) -> bool {
+        let path = format!(
+            "{}?lease={}&token={}",
+            self.path_of(subject),
+            held.lease,
+            held.holder.token
+        );
+        let call = Call::new(Method::DELETE, path, None);
+        if is_late {
+            self.send_late(&call, random);
+        }
+        for _ in 0..self.link.seats {
+            let answer = self
+                .send_to(random.index(self.link.seats), &call, RELEASE_TIMEOUT)
+                .await;
+            if matches!(answer, Answer::Data(_)) || answer.is_refusal("lease_not_found") {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn begin_session(&self) -> Option<Session> {
+        let certain_until_ms = real_ms() + CERTAIN_MS;
+        let grant = Call::new(Method::POST, "leases", json!({"ttl": format!("{TTL_MS}ms")}));
+        let Answer::Data(granted) = self.send(&grant).await else {
+            return None;
+        };
+        Some(Session {
+            lease: granted["id"].as_u64().expect("a lease has an id"),
+            certain_until_ms,
+        })
+    }
+
+    async fn end_session(&self, session: Session) {
+        let revoke = Call::new(Method::DELETE, format!("leases/{}", session.lease), None);
+        self.send(&revoke).await;
     }
 
     /// Asks for one lock several times at once. Then releases it, and asks for another one meanwhile.
@@ -96,7 +180,7 @@ impl Http {
                 let Some(held) = self.take(subject, None, &mut random).await else {
                     continue;
                 };
-                let lease = held["lease"].as_u64().expect("a holder has a lease");
+                let lease = held.lease;
                 let certain_until_ms = real_ms() + CERTAIN_MS;
                 let path = format!("{}/keep_alive", self.path_of(subject));
                 let renew = Call::new(Method::POST, path, json!({"lease": lease}));
@@ -149,25 +233,52 @@ impl Http {
         call
     }
 
-    /// Asks for a name. Returns the answer if the client has got it.
-    async fn take(&self, subject: Subject, lease: Option<u64>, random: &mut Random) -> Option<Json> {
+    /// Asks for a name. Returns it if the client has got it.
+    async fn take(&self, subject: Subject, lease: Option<u64>, random: &mut Random) -> Option<Held> {
         let value = self.new_value();
         let call = self.application(subject, lease, &value, random);
+        let held = self.ask(&call, lease, &value, random).await?;
+        // The answer about an instance has no key.
+        let key = held["key"].as_str().unwrap_or_default();
+        Some(Held {
+            holder: Acquired {
+                lock: key.split_inclusive('#').take(1).collect::<String>().into(),
+                key: key.into(),
+                token: held["token"].as_u64().expect("a holder has a token"),
+            },
+            lease: held["lease"].as_u64().expect("a holder has a lease"),
+            value: call.identity.map(|_| value),
+        })
+    }
+
+    /// Sends a request for a name, and repeats it once if that is safe. Returns the answer to a success.
+    async fn ask(&self, call: &Call, lease: Option<u64>, value: &str, random: &mut Random) -> Option<Json> {
         let limit = match random.chance(15) {
             true => random.millis(0..40),
             false => TIMEOUT,
         };
-        match self.send_to(self.link.from, &call, limit).await {
+        // A client on another machine outlasts the stop of its node.
+        let node = match random.chance(30) {
+            true => random.index(self.link.seats),
+            false => self.link.from,
+        };
+        let first = if call.identity.is_some() && random.chance(30) {
+            self.send_late(call, random);
+            Answer::Lost
+        } else {
+            self.send_to(node, call, limit).await
+        };
+        match first {
             Answer::Data(held) => return Some(held),
             Answer::Refusal(error) => {
-                self.record_refusal(&call, value, &error).await;
+                self.record_refusal(call, value.to_owned(), &error).await;
                 return None;
             }
             Answer::Unknown | Answer::Lost if lease.is_none() && call.identity.is_none() => return None,
             Answer::Unknown | Answer::Lost => {}
         }
         // The first attempt may have written, so a refusal of the second one says nothing.
-        let Answer::Data(held) = self.send_to(random.index(self.link.seats), &call, TIMEOUT).await else {
+        let Answer::Data(held) = self.send_to(random.index(self.link.seats), call, TIMEOUT).await else {
             return None;
         };
         self.client.trace.mark("http: retry succeeded");
@@ -193,18 +304,18 @@ impl Http {
         self.client.experience.lock().refusals.push(refusal);
     }
 
-    async fn hold_until(&self, held: &Json, certain_until_ms: u64, random: &mut Random) {
-        let key = held["key"].as_str().expect("a holder has a key");
-        let holder = Acquired {
-            lock: key.split_inclusive('#').take(1).collect::<String>().into(),
-            key: key.into(),
-            token: held["token"].as_u64().expect("a holder has a token"),
-        };
+    async fn hold_until(&self, held: &Held, certain_until_ms: u64, random: &mut Random) {
         self.client.trace.mark("http: name acquired");
         let until_ms = certain_until_ms.min(real_ms() + random.within(1..150));
         while real_ms() < until_ms {
-            self.client.history.acquire(holder.clone());
+            self.client.history.acquire(held.holder.clone());
             sleep(REPORT_EVERY).await;
         }
+        let tenure = Tenure {
+            holder: held.holder.clone(),
+            held_upto: self.client.local.revision().get(),
+            value: held.value.clone(),
+        };
+        self.client.experience.lock().tenures.push(tenure);
     }
 }
