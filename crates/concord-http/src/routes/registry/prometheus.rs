@@ -1,6 +1,8 @@
 //! The instances of services in the format of Prometheus's `http_sd_configs`.
 
 use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
+use std::num::NonZeroU16;
 
 use axum::body::Body;
 use axum::http::HeaderValue;
@@ -37,8 +39,8 @@ pub(crate) struct TargetGroup {
 
 /// Lists instances as targets for the `http_sd_configs` of Prometheus.
 ///
-/// The value of an instance is its address, such as `10.0.0.7:9100`, or a document with the fields `address` and `labels`.
-/// An instance without such an address is left out. The response is a bare list, as Prometheus expects it.
+/// The value of an instance is its address, such as `10.0.0.7:9100`, or a document with the fields `address`, `port` and
+/// `labels`. `port` applies if the address has none. An instance without an address is left out. The response is a bare list, as Prometheus expects it.
 #[utoipa::path(
     get, path = "/api/v1/prometheus/targets", tag = "services",
     params(TargetsParams, ReadParams),
@@ -108,17 +110,39 @@ impl TargetGroup {
     /// Returns `None` if the value has no usable address. One invalid label would make Prometheus reject all targets.
     fn of(value: &Json) -> Option<Self> {
         let address = value.get("address").unwrap_or(value).as_str()?.trim();
+        let address = with_port(address, value.get("port").and_then(port_of));
         let labels = value
             .get("labels")
             .and_then(Json::as_object)
             .into_iter()
             .flatten();
         let labels = labels.filter_map(|(name, value)| Some((label_name(name)?, label_value(value)?)));
-        is_address(address).then(|| Self {
-            targets: vec![address.to_owned()],
+        is_address(&address).then(|| Self {
+            targets: vec![address],
             labels: labels.collect(),
         })
     }
+}
+
+/// Appends the port to an address that has none. A host without any port stays a target, because Prometheus has a default.
+fn with_port(address: &str, port: Option<NonZeroU16>) -> String {
+    let Some(port) = port else {
+        return address.to_owned();
+    };
+    if address.parse::<Ipv6Addr>().is_ok() {
+        return format!("[{address}]:{port}");
+    }
+    if address
+        .parse::<Authority>()
+        .is_ok_and(|authority| authority.host() == address)
+    {
+        return format!("{address}:{port}");
+    }
+    address.to_owned()
+}
+
+fn port_of(value: &Json) -> Option<NonZeroU16> {
+    label_value(value)?.trim().parse().ok()
 }
 
 /// Returns whether a text is a host, with or without a port.
@@ -180,6 +204,32 @@ mod tests {
             json!(["web:80"]),
         ] {
             assert_eq!(TargetGroup::of(&value), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn the_field_port_completes_an_address_without_one() {
+        for (address, port, target) in [
+            ("10.0.0.1", json!(9100), "10.0.0.1:9100"),
+            ("web", json!("9100"), "web:9100"),
+            ("[::1]", json!(9100), "[::1]:9100"),
+            ("::1", json!(9100), "[::1]:9100"),
+            ("web:80", json!(9100), "web:80"),
+            ("[::1]:80", json!(9100), "[::1]:80"),
+            ("web", json!(null), "web"),
+            ("web", json!(0), "web"),
+            ("web", json!(70_000), "web"),
+            ("web", json!("http"), "web"),
+        ] {
+            let group = TargetGroup::of(&json!({"address": address, "port": port})).unwrap();
+            assert_eq!(group.targets, [target]);
+        }
+        for address in ["", "web:", "a b", "me@web"] {
+            assert_eq!(
+                TargetGroup::of(&json!({"address": address, "port": 80})),
+                None,
+                "{address}"
+            );
         }
     }
 
