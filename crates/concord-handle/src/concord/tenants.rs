@@ -98,6 +98,12 @@ impl Concord {
         }
     }
 
+    /// Returns the tenant to which the token of the caller belongs: for interfaces.
+    #[doc(hidden)]
+    pub async fn own_tenant(&self, plan: concord_core::options::ReadPlan) -> Result<Option<String>, Error> {
+        Ok(self.tenants_with_services(plan, false).await?.pop())
+    }
+
     /// Returns the interface to the tenants of this store.
     ///
     /// ```

@@ -175,6 +175,8 @@ pub(crate) async fn show(
 }
 
 /// Lists the elections that have a leader, in the order of their names.
+///
+/// The token of a tenant also gets the elections of that tenant, after the others.
 #[utoipa::path(
     get, path = "/api/v1/elections", tag = "elections",
     params(NamesParams, ReadParams),

@@ -13,7 +13,7 @@ use concord_api::{HeldBody, ValueBody};
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::Value;
 use concord_query::duration;
-use futures::StreamExt as _;
+use futures::{Stream, StreamExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
@@ -30,7 +30,9 @@ use concord_kv::Error;
 use concord_kv::interface::recipes::{Application, ClientKey, Held, Home, Kind, Place};
 pub(crate) use concord_kv::interface::report::NamesAnswer;
 use concord_kv::interface::report::{NameBody, Report};
+use concord_kv::interface::{ReadPlan, counted_once};
 use concord_kv::limits::{REQUEST_TIMEOUT_MAX, SCAN_PAGE_DEFAULT};
+use concord_kv::read::Page;
 use concord_kv::recipes::Holder;
 
 /// The name in a path: the segment after the kind, such as `deploy` in `/api/v1/locks/deploy`.
@@ -246,52 +248,101 @@ pub(crate) async fn names(app: &App, kind: Kind, params: NamesParams, common: &R
         };
         return app.report(report, Some(common)).await;
     }
-    let (home, beginning) = Home::of(kind, &params.prefix)?;
-    let root = home.root();
-    let start = match &params.after {
-        None => format!("{root}{beginning}"),
-        Some(after) => match Home::of(kind, after)? {
-            // `$` follows directly after the `#` that ends a name.
-            (other, name) if other == home => format!("{root}{name}$"),
-            _ => {
-                let message = "query parameter `after` must be a name of the same tenant as `prefix`";
-                return Err(ApiError::invalid_request(message).with("parameter", "after".to_owned()));
-            }
-        },
+    let plan = app.plan(common)?;
+    let mut page = NamesPage {
+        kind,
+        limit,
+        names: Vec::new(),
+        next: None,
+        revision: Revision::EMPTY,
     };
-    let mut scan = app.concord.scan().from(start).plan(app.plan(common)?);
-    scan = scan.keys_only();
-    let mut names: Vec<NameBody> = Vec::new();
-    let mut next = None;
-    let pages = scan.pages();
-    futures::pin_mut!(pages);
-    let mut revision = Revision::EMPTY;
-    'pages: while let Some(page) = pages.next().await {
-        let page = page?;
-        revision = page.revision;
-        for record in page.records {
-            let Some((name, _)) = home.split(&record.key) else {
-                // Any client can write a key that begins like those of holders.
-                if record.key.as_bytes().starts_with(root.as_bytes()) {
-                    continue;
-                }
-                break 'pages;
+    // Boxed, so that the futures of other routes stay small.
+    counted_once(Box::pin(page.fill(app, params, plan))).await?;
+    ok(NamesAnswer::new(page.names, page.next), page.revision)
+}
+
+/// A page of the names that are held.
+struct NamesPage {
+    kind: Kind,
+    limit: usize,
+    names: Vec<NameBody>,
+    next: Option<String>,
+    revision: Revision,
+}
+
+impl NamesPage {
+    /// Adds the names with the prefix. Those of the caller's own tenant follow the common ones.
+    async fn fill(&mut self, app: &App, params: NamesParams, plan: ReadPlan) -> ApiResult<()> {
+        let mut prefixes = vec![params.prefix.clone()];
+        if !params.prefix.contains('#')
+            && let Some(tenant) = app.concord.own_tenant(plan).await?
+            && tenant.starts_with(&params.prefix)
+        {
+            prefixes.push(format!("{tenant}#"));
+        }
+        let mut after = params
+            .after
+            .as_deref()
+            .map(|after| Home::of(self.kind, after))
+            .transpose()?;
+        for prefix in &prefixes {
+            let (home, beginning) = Home::of(self.kind, prefix)?;
+            let start = match &after {
+                None => format!("{}{beginning}", home.root()),
+                // `$` follows directly after the `#` that ends a name.
+                Some((other, name)) if *other == home => format!("{}{name}$", home.root()),
+                Some(_) => continue,
             };
-            if !name.starts_with(&params.prefix) {
-                break 'pages;
-            }
-            let is_full = names.len() == limit;
-            match names.last_mut() {
-                Some(last) if last.name == name => last.join(&record),
-                Some(last) if is_full => {
-                    next = Some(last.name.clone());
-                    break 'pages;
-                }
-                Some(_) | None => names.push(NameBody::new(&name, &record)),
+            after = None;
+            let scan = app.concord.scan().from(start).plan(plan).keys_only();
+            self.add(scan.pages(), &home, prefix).await?;
+            if self.next.is_some() {
+                break;
             }
         }
+        if after.is_some() {
+            let message = "query parameter `after` must be a name of the same tenant as `prefix`";
+            return Err(ApiError::invalid_request(message).with("parameter", "after".to_owned()));
+        }
+        Ok(())
     }
-    ok(NamesAnswer::new(names, next), revision)
+
+    /// Adds the names in the pages of a scan, until this page is full or a name lacks the prefix.
+    async fn add(
+        &mut self,
+        pages: impl Stream<Item = Result<Page, Error>>,
+        home: &Home,
+        prefix: &str,
+    ) -> Result<(), Error> {
+        let root = home.root();
+        futures::pin_mut!(pages);
+        while let Some(page) = pages.next().await {
+            let page = page?;
+            self.revision = page.revision;
+            for record in page.records {
+                let Some((name, _)) = home.split(&record.key) else {
+                    // Any client can write a key that begins like those of holders.
+                    if record.key.as_bytes().starts_with(root.as_bytes()) {
+                        continue;
+                    }
+                    return Ok(());
+                };
+                if !name.starts_with(prefix) {
+                    return Ok(());
+                }
+                let is_full = self.names.len() == self.limit;
+                match self.names.last_mut() {
+                    Some(last) if last.name == name => last.join(&record),
+                    Some(last) if is_full => {
+                        self.next = Some(last.name.clone());
+                        return Ok(());
+                    }
+                    Some(_) | None => self.names.push(NameBody::new(&name, &record)),
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 pub(crate) fn lease_id(id: u64) -> Result<LeaseId, Error> {

@@ -110,6 +110,8 @@ pub(crate) async fn show(
 }
 
 /// Lists the locks that are held, in the order of their names.
+///
+/// The token of a tenant also gets the locks of that tenant, after the others.
 #[utoipa::path(
     get, path = "/api/v1/locks", tag = "locks",
     params(NamesParams, ReadParams),

@@ -178,7 +178,11 @@ async fn names_of_tenants_work_over_http() {
         ("/locks?prefix=acme%23", &["acme#deploy", "acme#second"][..]),
         ("/locks?prefix=acme%23d", &["acme#deploy"]),
         ("/locks?prefix=acme%23&after=acme%23deploy", &["acme#second"]),
-        ("/locks", &[]),
+        ("/locks", &["acme#deploy", "acme#second"]),
+        ("/locks?prefix=ac&limit=1", &["acme#deploy"]),
+        ("/locks?after=acme%23deploy", &["acme#second"]),
+        ("/locks?after=zebra", &["acme#deploy", "acme#second"]),
+        ("/locks?prefix=d", &[]),
     ] {
         assert_eq!(
             names(ask(url, token, "GET", target, "").await.json()),
@@ -192,6 +196,7 @@ async fn names_of_tenants_work_over_http() {
     );
     for (target, status) in [
         ("/locks?prefix=acme%23&after=deploy", 400),
+        ("/locks?after=acme%23deploy", 400),
         ("/locks?prefix=lock%23", 400),
         ("/locks/lock%23deploy", 400),
         ("/locks/acme%23", 400),
