@@ -39,6 +39,9 @@ pub(crate) const OUTAGE_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a waiting request checks that its node still has its cluster.
 pub(crate) const CUT_OFF_WAIT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long an `eventual` observer looks for a node that has a cluster, before it starts from the state of any node.
+pub(crate) const OBSERVER_SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// So many changes in a row give an observer one state each.
 pub(crate) const OBSERVER_BURST: u32 = 8;
 

@@ -8,7 +8,7 @@ use concord_core::options::{ReadConsistency, ReadPlan};
 
 use super::{Concord, by_backend, call};
 use crate::error::Error;
-use crate::limits::CUT_OFF_WAIT_INTERVAL;
+use crate::limits::{CUT_OFF_WAIT_INTERVAL, OBSERVER_SEARCH_TIMEOUT};
 
 /// # Reads without a quorum
 impl Concord {
@@ -29,6 +29,18 @@ impl Concord {
     pub async fn check_answers(&self, timeout: Duration) -> Result<(), Error> {
         let plan = ReadPlan::new(ReadConsistency::Leader, timeout);
         call::write_position(self, plan).await.map(drop)
+    }
+
+    /// Directs the next `eventual` reads of a remote handle to a node that has a cluster, if one answers soon.
+    #[doc(hidden)]
+    pub async fn prefer_node_with_cluster(&self) {
+        if self.is_remote() {
+            // The handle first asks the node that has answered last. The read itself reports any error that matters.
+            drop(
+                self.check_answers(self.request_timeout().min(OBSERVER_SEARCH_TIMEOUT))
+                    .await,
+            );
+        }
     }
 
     /// Fails with `not_ready` if the node has lost its cluster. Call it before you tell a client that nothing has changed.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use concord_core::ids::Revision;
 use concord_core::key::Key;
-use concord_core::options::ReadPlan;
+use concord_core::options::{ReadConsistency, ReadPlan};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use tokio::time::{Instant, timeout_at};
 
@@ -36,6 +36,21 @@ pub(super) fn observe<T: Clone + PartialEq + Send + 'static>(
     Observation(states.map_ok(|(_, state)| state).boxed())
 }
 
+/// Does the same as [`observe`], but on a remote handle, `eventual` applies only to the first state. The stream so begins
+/// without a quorum, and still leaves a node that is cut off.
+pub(super) fn observe_current<T: Clone + PartialEq + Send + 'static>(
+    concord: Concord,
+    place: Place,
+    plan: ReadPlan,
+    look: fn(&Holders) -> T,
+) -> Observation<T> {
+    let mut observer = Observer::new(concord, place, plan, look);
+    if observer.concord.is_remote() && plan.consistency == ReadConsistency::Eventual {
+        observer.later_consistency = ReadConsistency::Leader;
+    }
+    Observation(observer.states().map_ok(|(_, state)| state).boxed())
+}
+
 /// Does the same as [`observe`], and adds the revision of each state.
 pub(super) fn with_revisions<T: Clone + PartialEq + Send + 'static>(
     concord: Concord,
@@ -43,33 +58,44 @@ pub(super) fn with_revisions<T: Clone + PartialEq + Send + 'static>(
     plan: ReadPlan,
     look: impl Fn(&Holders) -> T + Send + 'static,
 ) -> BoxStream<'static, Result<(Revision, T), Error>> {
-    let observer = Observer {
-        concord,
-        place,
-        plan,
-        following: None,
-        look,
-        reported: None,
-        credit: OBSERVER_INTERVAL * OBSERVER_BURST,
-    };
-    let states = stream::try_unfold(observer, |mut observer| async move {
-        let seen = observer.next().await?;
-        Ok(Some((seen, observer)))
-    });
-    states.boxed()
+    Observer::new(concord, place, plan, look).states()
 }
 
 struct Observer<T, L> {
     concord: Concord,
     place: Place,
+    /// For the first state.
     plan: ReadPlan,
+    /// For the changes, and for a state that is read again.
+    later_consistency: ReadConsistency,
     following: Option<Following>,
     look: L,
     reported: Option<T>,
     credit: Duration,
 }
 
-impl<T: Clone + PartialEq, L: Fn(&Holders) -> T> Observer<T, L> {
+impl<T: Clone + PartialEq + Send + 'static, L: Fn(&Holders) -> T + Send + 'static> Observer<T, L> {
+    fn new(concord: Concord, place: Place, plan: ReadPlan, look: L) -> Self {
+        Self {
+            concord,
+            place,
+            plan,
+            later_consistency: plan.consistency,
+            following: None,
+            look,
+            reported: None,
+            credit: OBSERVER_INTERVAL * OBSERVER_BURST,
+        }
+    }
+
+    fn states(self) -> BoxStream<'static, Result<(Revision, T), Error>> {
+        let states = stream::try_unfold(self, |mut observer| async move {
+            let seen = observer.next().await?;
+            Ok(Some((seen, observer)))
+        });
+        states.boxed()
+    }
+
     async fn next(&mut self) -> Result<(Revision, T), Error> {
         let asked = Instant::now();
         let not_before = asked + OBSERVER_INTERVAL.saturating_sub(self.credit);
@@ -92,12 +118,20 @@ impl<T: Clone + PartialEq, L: Fn(&Holders) -> T> Observer<T, L> {
     /// Applies the next changes, or reads the keys again.
     async fn advance(&mut self, not_before: Instant) -> Result<(), Error> {
         let (concord, place, plan) = (&self.concord, &self.place, self.plan);
+        let later = self.later_consistency;
         match &mut self.following {
-            None if self.reported.is_none() => self.following = begin(concord, place, plan).await?,
+            None if self.reported.is_none() => {
+                if later != plan.consistency {
+                    concord.prefer_node_with_cluster().await;
+                }
+                self.following = begin(concord, place, plan, later).await?;
+            }
             // A stream that has started outlasts an outage, as its watch does.
             None => {
-                let plan = ReadPlan::new(plan.consistency, plan.timeout);
-                self.following = concord.through_outages(|| begin(concord, place, plan)).await?;
+                let plan = ReadPlan::new(later, plan.timeout);
+                self.following = concord
+                    .through_outages(|| begin(concord, place, plan, later))
+                    .await?;
             }
             Some(following) => match following.apply_until(not_before).await {
                 Ok(true) => {}
@@ -147,13 +181,15 @@ impl Following {
 }
 
 /// Returns `None` if the keys must be read again.
-async fn begin(concord: &Concord, place: &Place, plan: ReadPlan) -> Result<Option<Following>, Error> {
+async fn begin(
+    concord: &Concord,
+    place: &Place,
+    plan: ReadPlan,
+    of_changes: ReadConsistency,
+) -> Result<Option<Following>, Error> {
     let cluster_changes = concord.cluster_changes();
     let line = Line::seen(concord, place, plan).await?;
-    let watch = concord
-        .watch()
-        .prefix(place.prefix())
-        .consistency(plan.consistency);
+    let watch = concord.watch().prefix(place.prefix()).consistency(of_changes);
     match watch.from_revision(line.revision.next()).await {
         Ok(_) if concord.cluster_changes() != cluster_changes => Ok(None),
         Ok(watcher) => Ok(Some(Following {

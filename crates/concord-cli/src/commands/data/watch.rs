@@ -4,6 +4,8 @@ use std::pin::pin;
 
 use concord_core::view::ChangeKind;
 use concord_http::json::{event_body, kinds_of};
+use concord_kv::interface::ReadPlan;
+use concord_kv::read::ReadConsistency;
 use concord_kv::watch::{Watch, WatchEvent, Watcher};
 use concord_kv::{Concord, Error, ErrorKind, Revision};
 use futures::TryStreamExt as _;
@@ -31,9 +33,15 @@ pub(crate) async fn watch(Session { db, out, .. }: &mut Session, args: &WatchArg
     }
     let plan = args.level.plan(db);
     let mut first = requested(db, args)?.plan(plan);
+    let mut of_changes = plan;
+    // `eventual` applies only to the present records, so that the watch leaves a node that is cut off.
+    if args.initial && plan.consistency == ReadConsistency::Eventual {
+        db.prefer_node_with_cluster().await;
+        of_changes = ReadPlan::new(ReadConsistency::Leader, plan.timeout);
+    }
     if args.initial {
         let revision = print_present(&first, out, &mut left).await?;
-        first = first.from_revision(revision.next());
+        first = first.plan(of_changes).from_revision(revision.next());
     }
     // A watch for all keys fails as soon as one of them is hidden, so the command can say that.
     let (mut watcher, mut is_whole) = match first.clone().whole().await {
@@ -45,7 +53,7 @@ pub(crate) async fn watch(Session { db, out, .. }: &mut Session, args: &WatchArg
         let batch = match output::next(&mut watcher).await {
             Err(error) if is_whole && error.code() == "forbidden" => {
                 let rest = requested(db, args)?
-                    .consistency(plan.consistency)
+                    .consistency(of_changes.consistency)
                     .after(watcher.position());
                 (watcher, is_whole) = (partial(rest).await?, false);
                 continue;
