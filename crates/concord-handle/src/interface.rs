@@ -77,4 +77,6 @@ pub mod recipes {
     pub use crate::recipes::guard::within;
     pub use crate::recipes::name::{Home, Kind, Place};
     pub use crate::recipes::queue::{Standing, wait_for_turn};
+    #[doc(hidden)]
+    pub use crate::recipes::registry::Registrar;
 }

@@ -34,7 +34,7 @@ mod observer;
 mod own_key;
 pub(crate) mod queue;
 mod rate;
-mod registry;
+pub(crate) mod registry;
 mod rwlock;
 mod semaphore;
 mod sequence;

@@ -130,6 +130,10 @@ impl OwnLease {
         self.id
     }
 
+    pub(super) const fn held(&self) -> &HeldLease {
+        &self.held
+    }
+
     /// Transfers the lease to the caller, who has to renew it from then on.
     pub(super) fn hand_over(self) -> LeaseId {
         // Dropping a held lease stops its renewal but does not revoke it.

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "embedded")]
 mod clients;
+mod end;
+mod registrar;
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,24 +14,23 @@ use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
 use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::value::Value;
-use concord_core::view::ChangeKind;
 use futures::stream::TryStreamExt as _;
 use futures::{Stream, pin_mut};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+pub use self::registrar::Registrar;
+use self::registrar::{Listing, abandon};
 use super::Observation;
-use super::claim::OwnLease;
 use super::guard::Fence;
 use super::line::{Holder, Line};
-use super::name::{Home, Kind, Place, check_name, root_of};
+use super::name::{Home, Kind, Place, check_name};
 use super::observer::{self, Holders};
-use crate::concord::background::is_history_lost;
 use crate::concord::new_lease::NewLease;
 use crate::concord::{Concord, IntoValue, Leased, read_options, takes_plan};
 use crate::error::{Error, ErrorKind};
-use crate::limits::{RECIPE_LOOK_PAUSE, RECIPE_TTL_DEFAULT};
+use crate::limits::{RECIPE_LOOK_PAUSE, RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
 use crate::txn::{Transacted, Transaction, key};
 
 /// # Service discovery
@@ -113,7 +114,7 @@ impl Registry {
 
     /// Registers an instance until the returned value is dropped or the process ends. A background task renews the
     /// registration. If it expires because the cluster was unreachable for too long, the task registers the instance
-    /// again as soon as possible.
+    /// again as soon as possible. It also outlasts a refusal that can pass, such as a spent quota.
     ///
     /// This replaces an existing registration of the same instance, which usually means that its process was
     /// restarted. The earlier registration [ends](Registration::ended).
@@ -128,10 +129,9 @@ impl Registry {
         instance: impl Into<String>,
         value: impl IntoValue,
     ) -> Result<Registration, Error> {
-        let entry = Entry::new(&self.concord, service.into(), instance.into(), self.ttl)?;
-        let value = value.into_value()?;
-        let (held, token) = entry.replace(&value).await?;
-        Ok(Registration::hold(entry, value, held, token))
+        let mut registrar = self.registrar(service.into(), instance.into(), value)?;
+        registrar.advance().await?;
+        Ok(Registration::hold(registrar))
     }
 
     /// Returns the registered instances of a service, in the order of their names.
@@ -159,13 +159,16 @@ impl Registry {
     /// Returns a stream of the instances of a service: the current list, and a new one after each change. In a burst
     /// of changes, it has about ten lists a second, and always the last one. The stream ends after its first error.
     ///
+    /// With [`Registry::eventual`], a remote handle takes the first list from a node that has a cluster, and else from the
+    /// state of a node. It then leaves a node that is cut off, as at the default level.
+    ///
     /// # Errors
     ///
     /// `invalid_request` for an invalid name. Later, the stream can return the errors of [`Concord::get`] and
     /// [`Concord::watch`].
     pub fn watch(&self, service: impl Into<String>) -> Result<Observation<Vec<Instance>>, Error> {
         let place = Place::new(Kind::Service, service)?;
-        Ok(observer::observe(
+        Ok(observer::observe_current(
             self.concord.clone(),
             place,
             self.plan,
@@ -296,19 +299,6 @@ impl Entry {
         })
     }
 
-    /// Registers the instance and replaces an existing one.
-    async fn replace(&self, value: &Value) -> Result<(OwnLease, Revision), Error> {
-        let lease = self.lease().await?;
-        let token = self.replace_by(lease.id(), value).await?;
-        Ok((lease, token))
-    }
-
-    /// Grants a lease that is revoked immediately if no entry is attached to it.
-    async fn lease(&self) -> Result<OwnLease, Error> {
-        self.concord.check_hold(&self.key, REGISTER).await?;
-        OwnLease::take_tracked(&self.concord, self.ttl).await
-    }
-
     /// Registers the instance with a lease. If that lease has registered it before, only the value changes.
     async fn replace_by(&self, lease: LeaseId, value: &Value) -> Result<Revision, Error> {
         let mut done = self.put(lease, value).await?;
@@ -365,100 +355,8 @@ impl Entry {
             .otherwise(key(&self.key).get())
     }
 
-    /// Registers the instance again, unless another process has registered it.
-    async fn renew(&self, value: &Value) -> Result<Option<(OwnLease, Revision)>, Error> {
-        let lease = self.lease().await?;
-        // With another lease, a retry would take its own earlier entry for that of another process.
-        let done = self.concord.patiently(|| self.put(lease.id(), value)).await?;
-        match token_of(&done, lease.id()) {
-            Some(token) => Ok(Some((lease, token))),
-            None => Ok(None),
-        }
-    }
-
     async fn put(&self, lease: LeaseId, value: &Value) -> Result<Transacted, Error> {
         self.concord.draft(self.creation(lease, value)).await
-    }
-
-    /// Waits until the entry no longer exists or belongs to another process. Returns whether the entry expired, and
-    /// so was not removed on purpose.
-    async fn ended(&self, held: &OwnLease, token: Revision) -> Result<bool, Error> {
-        let Some(_permit) = self.concord.own_watch_permit() else {
-            return self.ended_on_shared_watch(held, token).await;
-        };
-        let (mut from, mut cluster_changes) = (token.next(), held.cluster_changes);
-        loop {
-            let opened = self.concord.watch().key(&self.key).from_revision(from).await;
-            let mut watcher = match self.concord.check_cluster(cluster_changes).and(opened) {
-                Ok(watcher) => watcher,
-                // The history no longer contains the changes, or the node has too many watches.
-                Err(error) if is_history_lost(&error) || error.kind() == ErrorKind::Overloaded => {
-                    cluster_changes = self.concord.cluster_changes();
-                    let found = self.concord.get(&self.key).await?;
-                    match found.as_ref() {
-                        // The reason is unknown. An entry whose lease is alive did not expire.
-                        None => return Ok(!held.is_alive()),
-                        Some(entry) if entry.lease() != Some(held.id()) => return Ok(false),
-                        Some(_) => from = found.revision.next(),
-                    }
-                    if error.kind() == ErrorKind::Overloaded {
-                        tokio::time::sleep(RECIPE_LOOK_PAUSE).await;
-                    }
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
-            while let Some(batch) = watcher.next().await {
-                let events = match batch {
-                    Ok(batch) => batch.events,
-                    Err(error) if is_history_lost(&error) => break,
-                    Err(error) => return Err(error),
-                };
-                for event in events {
-                    match event.kind {
-                        ChangeKind::Expire => return Ok(true),
-                        ChangeKind::Delete => return Ok(false),
-                        ChangeKind::Put => {
-                            if event.record.is_some_and(|record| record.lease != Some(held.id())) {
-                                return Ok(false);
-                            }
-                        }
-                    }
-                }
-            }
-            from = watcher.position().revision().next();
-        }
-    }
-
-    async fn ended_on_shared_watch(&self, held: &OwnLease, token: Revision) -> Result<bool, Error> {
-        loop {
-            let end = self
-                .concord
-                .shared_end_of(root_of(&self.key), &self.key, token, |entry| {
-                    entry.lease() == Some(held.id())
-                });
-            match end.await {
-                Ok((_, kind)) => return Ok(kind.map_or(!held.is_alive(), |kind| kind == ChangeKind::Expire)),
-                Err(error) if is_history_lost(&error) => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Waits until the instance has to be registered again: its entry has expired, or another cluster answers.
-    ///
-    /// # Errors
-    ///
-    /// The reason why the registration has ended.
-    async fn expired(&self, held: &OwnLease, token: Revision) -> Result<(), Error> {
-        let concord = &self.concord;
-        let has_expired = tokio::select! {
-            biased;
-            // The shutdown itself removes the entry, so it is checked first.
-            error = concord.shutdown_begun() => return Err(error),
-            ended = concord.patiently(|| self.ended(held, token)) => ended? || concord.cluster_changes() != held.cluster_changes,
-        };
-        if has_expired { Ok(()) } else { Err(self.removed()) }
     }
 
     fn removed(&self) -> Error {
@@ -483,15 +381,18 @@ fn token_of(done: &Transacted, lease: LeaseId) -> Option<Revision> {
 /// The state of a registration.
 #[derive(Clone, Debug)]
 enum RegistrationState {
-    Registered {
-        /// Revoked when the registration and its task are dropped.
-        lease: Arc<OwnLease>,
-        token: Revision,
-    },
+    /// Its lease is revoked when the registration and its task are dropped.
+    Registered(Listing),
     /// The registration has expired and has to be renewed.
     Expired,
     /// The registration has ended for this reason.
     Ended(Error),
+}
+
+impl RegistrationState {
+    fn of(registrar: &Registrar) -> Self {
+        registrar.listing.clone().map_or(Self::Expired, Self::Registered)
+    }
 }
 
 /// An instance that this process has registered: see [`Registry::register`].
@@ -507,15 +408,14 @@ pub struct Registration {
 }
 
 impl Registration {
-    fn hold(entry: Entry, value: Value, held: OwnLease, token: Revision) -> Self {
-        let held = Arc::new(held);
-        let lease = Arc::clone(&held);
-        let (sender, state) = watch::channel(RegistrationState::Registered { lease, token });
-        let value = Arc::new(Mutex::new(value));
-        let (kept, current) = (entry.clone(), Arc::clone(&value));
+    fn hold(mut registrar: Registrar) -> Self {
+        let entry = registrar.entry.clone();
+        let value = Arc::clone(&registrar.value);
+        let (sender, state) = watch::channel(RegistrationState::of(&registrar));
         let keeper = tokio::spawn(async move {
-            let Err(error) = keep(&kept, &current, (held, token), &sender).await;
-            kept.concord.log_end("a registration", &kept.key, &error);
+            let error = keep(&mut registrar, &sender).await;
+            let entry = &registrar.entry;
+            entry.concord.log_end("a registration", &entry.key, &error);
             sender.send_replace(RegistrationState::Ended(error));
         });
         Self {
@@ -540,11 +440,11 @@ impl Registration {
         let has_task = self.state.has_changed().is_ok();
         match &*self.state.borrow() {
             RegistrationState::Ended(reason) => Err(reason.clone()),
-            RegistrationState::Registered { lease, token } if has_task => {
+            RegistrationState::Registered(Listing { lease, token, .. }) if has_task => {
                 self.entry.concord.check_running().map(|()| (lease.id(), *token))
             }
             RegistrationState::Expired if has_task => Err(self.not_registered()),
-            RegistrationState::Registered { .. } | RegistrationState::Expired => Err(Error::new(
+            RegistrationState::Registered(_) | RegistrationState::Expired => Err(Error::new(
                 ErrorKind::ShuttingDown,
                 "the runtime of the registration has ended",
             )),
@@ -604,8 +504,8 @@ impl Registration {
         Error::new(ErrorKind::ConditionFailed, message)
     }
 
-    /// Waits until the registration has ended permanently: another client has removed or replaced the instance, or
-    /// the handle was shut down. [`Registration::check`] returns the reason.
+    /// Waits until the registration has ended permanently: another client has removed or replaced the instance,
+    /// the token has lost its rights, or the handle was shut down. [`Registration::check`] returns the reason.
     pub async fn ended(&self) {
         let mut state = self.state.clone();
         // An error means that the background task has ended.
@@ -618,16 +518,20 @@ impl Registration {
     ///
     /// # Errors
     ///
-    /// Those of [`Concord::lease_revoke`]. In that case the registration expires after its time to live. It is no
-    /// error if the registration has already ended.
+    /// Those of [`Concord::lease_revoke`]. After an outage, the handle tries again in the background. The registration
+    /// expires after its time to live at the latest. It is no error if the registration has already ended.
     pub async fn deregister(self) -> Result<(), Error> {
         self.keeper.abort();
         let state = self.state.borrow().clone();
-        let RegistrationState::Registered { lease, .. } = state else {
+        let RegistrationState::Registered(Listing { lease, .. }) = state else {
             return Ok(());
         };
         match lease.revoke().await {
             Err(error) if error.kind() == ErrorKind::LeaseNotFound => Ok(()),
+            Err(error) if self.entry.concord.is_passing(&error) => {
+                abandon(&self.entry.concord, lease.id());
+                Err(error)
+            }
             done => done,
         }
     }
@@ -648,29 +552,34 @@ impl fmt::Debug for Registration {
     }
 }
 
-/// Keeps an entry registered, even if its lease expires unintentionally.
-async fn keep(
-    entry: &Entry,
-    value: &Mutex<Value>,
-    (mut held, mut token): (Arc<OwnLease>, Revision),
-    state: &watch::Sender<RegistrationState>,
-) -> Result<std::convert::Infallible, Error> {
+/// Keeps an instance registered, even if its lease expires. Returns why that has ended.
+async fn keep(registrar: &mut Registrar, state: &watch::Sender<RegistrationState>) -> Error {
     loop {
-        entry.expired(&held, token).await?;
-        state.send_replace(RegistrationState::Expired);
-        drop(held);
-        let value = value.lock().clone();
-        let (lease, created) = loop {
-            match entry.concord.patiently(|| entry.renew(&value)).await {
-                // The new lease has expired before the entry was written.
-                Err(error) if error.kind() == ErrorKind::LeaseNotFound => {}
-                renewed => break renewed?.ok_or_else(|| entry.removed())?,
-            }
+        let Err(error) = registrar.advance().await else {
+            state.send_replace(RegistrationState::of(registrar));
+            continue;
         };
-        (held, token) = (Arc::new(lease), created);
-        let lease = Arc::clone(&held);
-        state.send_replace(RegistrationState::Registered { lease, token });
+        let pause = if registrar.is_transient(&error) {
+            RECIPE_RETRY_PAUSE
+        } else if can_pass(&error) {
+            RECIPE_LOOK_PAUSE
+        } else {
+            return error;
+        };
+        registrar.entry.concord.log_retry("a registration", &error);
+        tokio::time::sleep(pause).await;
     }
+}
+
+/// Returns whether a refusal depends on the state of the store, and neither on the request nor on its token.
+fn can_pass(error: &Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::QuotaExceeded
+            | ErrorKind::UniqueViolation
+            | ErrorKind::AuditFailed
+            | ErrorKind::LeaseNotFound
+    )
 }
 
 #[cfg(test)]

@@ -8,16 +8,24 @@ async fn an_entry_that_was_removed_on_purpose_is_known_without_its_history() {
     let directory = tempfile::tempdir().unwrap();
     let db = Concord::open(Config::at(directory.path())).await.unwrap();
     let ttl = Duration::from_mins(1);
-    let entry = Entry::new(&db, "web".to_owned(), "one".to_owned(), ttl).unwrap();
-    let value = "10.0.0.1:80".into_value().unwrap();
-    let (held, token) = entry.replace(&value).await.unwrap();
-    db.delete(&entry.key).await.unwrap();
+    let mut registrar = db
+        .registry()
+        .ttl(ttl)
+        .registrar("web".into(), "one".into(), "x")
+        .unwrap();
+    registrar.advance().await.unwrap();
+    let (token, _) = registrar.listed().unwrap();
+    let key = registrar.entry.key.clone();
+    db.delete(&key).await.unwrap();
     let later = db.put("later", 1).await.unwrap();
     db.compact(later.revision).await.unwrap();
-    let start = db.watch().key(&entry.key).from_revision(token.next()).await;
+    let start = db.watch().key(&key).from_revision(token.next()).await;
     assert_eq!(start.unwrap_err().kind(), ErrorKind::Compacted);
-    assert!(!entry.ended(&held, token).await.unwrap());
-    drop((entry, held));
+    assert_eq!(
+        registrar.advance().await.unwrap_err().kind(),
+        ErrorKind::ConditionFailed
+    );
+    drop(registrar);
     db.shutdown().await.unwrap();
 }
 

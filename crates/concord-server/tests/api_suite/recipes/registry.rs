@@ -109,3 +109,34 @@ pub(crate) async fn a_replaced_instance_cannot_write_any_more(db: &Concord, _: &
         assert_eq!(refused.code(), "invalid_request");
     }
 }
+
+#[tokio::test]
+async fn a_registration_outlasts_a_spent_quota() {
+    let (db, _dir) = open().await;
+    db.tenants().create("acme").max_keys(1).await.unwrap();
+    let ttl = std::time::Duration::from_secs(1);
+    let registration = db
+        .registry()
+        .ttl(ttl)
+        .register("acme#web", "one", "a")
+        .await
+        .unwrap();
+    db.tenants().update("acme").max_keys(0).await.unwrap();
+    // tidy-allow(sleep): the whole process stands still, longer than its leases live.
+    std::thread::sleep(ttl + ttl / 2);
+    until("it has expired", async || registration.lease().is_none()).await;
+    let ended = tokio::time::timeout(ttl, registration.ended()).await;
+    assert!(ended.is_err(), "{:?}", registration.check());
+    assert_eq!(registration.check().unwrap_err().code(), "condition_failed");
+    assert!(
+        db.leases().await.unwrap().len() <= 1,
+        "the attempts share a lease"
+    );
+    db.tenants().update("acme").max_keys(1).await.unwrap();
+    until("it is there again", async || {
+        instances(&db, "acme#web").await.len() == 1
+    })
+    .await;
+    drop(registration);
+    db.shutdown().await.unwrap();
+}
