@@ -1,10 +1,12 @@
 //! Chooses the credentials of a command: a token, or the name and password of a user.
 //!
-//! A user from a flag or a context comes first, then a token, then the user in the variables. No flag takes a secret,
-//! because other users could see it in the list of processes.
+//! A user from a flag or a context comes first, then a token, then the user in the variables, and last the file that
+//! `CONCORD_TOKEN_FILE` names. No flag takes a secret, because other users could see it in the list of processes.
 
 use std::io::IsTerminal as _;
+use std::path::PathBuf;
 
+use concord_input::path::resolve;
 use concord_input::secret::read_shared;
 use concord_input::value::{Origin, clean};
 use concord_remote::http::Client;
@@ -13,6 +15,7 @@ use zeroize::Zeroizing;
 use crate::args::ClientArgs;
 use crate::error::CliError;
 use crate::input;
+use crate::output::note;
 
 /// Whether the variables of this process belong to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,12 +33,8 @@ pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, 
         true => input::token(args.token_file.as_deref())?,
         false => None,
     };
-    let client = Client::secured(
-        &args.endpoints,
-        args.timeout,
-        &tls,
-        token.as_deref().map(String::as_str),
-    )?;
+    let connect = |token: Option<&str>| Client::secured(&args.endpoints, args.timeout, &tls, token);
+    let client = connect(token.as_deref().map(String::as_str))?;
     let variable = |name| {
         std::env::var(name)
             .ok()
@@ -47,13 +46,20 @@ pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, 
     let named = variable("CONCORD_USER").filter(|_| token.is_none() && has_password);
     let named = named.as_deref().map(|name| clean(name, Origin::Variable));
     let Some(user) = args.login.user.as_deref().or(named) else {
-        return match args.login.password_file {
-            Some(_) => Err(CliError::Usage("`--password-file` needs `--user`".to_owned())),
-            None => Ok(match &args.token_file {
-                Some(path) => client.with_token_file(path),
-                None => client,
-            }),
-        };
+        if args.login.password_file.is_some() {
+            return Err(CliError::Usage("`--password-file` needs `--user`".to_owned()));
+        }
+        if let Some(path) = &args.token_file {
+            return Ok(client.with_token_file(path));
+        }
+        if token.is_none()
+            && has_variables
+            && args.may_use_token_file_variable
+            && let Some((path, token)) = token_of_file_variable()
+        {
+            return Ok(connect(token.as_deref().map(String::as_str))?.with_token_file(&path));
+        }
+        return Ok(client);
     };
     let password = match (&args.login.password_file, password) {
         (Some(path), _) => read_shared(path)
@@ -62,6 +68,22 @@ pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, 
         (None, None) => ask(args)?,
     };
     Ok(client.with_password(user, &password))
+}
+
+/// Returns the file that `CONCORD_TOKEN_FILE` names, and its token.
+///
+/// An unreadable file is no error. The variable may be meant for an application, and the command may need no token.
+fn token_of_file_variable() -> Option<(PathBuf, Option<Zeroizing<String>>)> {
+    let note_unusable =
+        |cause: &dyn std::fmt::Display| note(&format!("CONCORD_TOKEN_FILE is ignored: {cause}"));
+    let written = std::env::var("CONCORD_TOKEN_FILE").ok()?;
+    let resolved = resolve(&written, Origin::Variable).inspect_err(|error| note_unusable(error));
+    let path = PathBuf::from(resolved.ok()?.path);
+    if path.as_os_str().is_empty() {
+        return None;
+    }
+    let token = input::token(Some(&path)).inspect_err(|error| note_unusable(error));
+    Some((path, token.ok()?))
 }
 
 /// Asks for the password at the terminal. The question omits the user, because `etcdctl` takes `NAME:PASSWORD` there.

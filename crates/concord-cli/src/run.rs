@@ -221,6 +221,7 @@ fn client_args(
     // the token of this one.
     let variables_count = !is_option("context");
     let is_said = |name: &str| is_option(name) || (variables_count && args::has_variable(name));
+    client.may_use_token_file_variable = variables_count;
     context::fill(&mut client, wanted.as_deref(), is_said)?;
     Ok(Some(client))
 }

@@ -4,18 +4,18 @@ use serde_json::Value;
 
 use super::recipes::Running;
 use super::{fails, ok, stderr, stdout};
-use crate::process::{Cluster, Node, eventually, run};
+use crate::process::{Cluster, Node, PATIENCE, concord, eventually, run};
 
 /// A node with authentication, and the tokens of its administrator and of a tenant's member.
-struct Site {
+pub(super) struct Site {
     cluster: Cluster,
     root: String,
-    member: String,
+    pub(super) member: String,
     _outside: tempfile::TempDir,
 }
 
 impl Site {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let mut cluster = Cluster::of(1);
         let outside = tempfile::tempdir().unwrap();
         let path = |name: &str| outside.path().join(name).to_str().unwrap().to_owned();
@@ -41,19 +41,19 @@ impl Site {
         site
     }
 
-    fn node(&self) -> &Node {
+    pub(super) fn node(&self) -> &Node {
         self.cluster.nodes.first().unwrap()
     }
 
-    fn as_root(&self, words: &[&str]) -> String {
+    pub(super) fn as_root(&self, words: &[&str]) -> String {
         ok(self.node(), &[&["--token-file", &self.root], words].concat())
     }
 
-    fn as_member(&self, words: &[&str]) -> String {
+    pub(super) fn as_member(&self, words: &[&str]) -> String {
         ok(self.node(), &[&["--token-file", &self.member], words].concat())
     }
 
-    fn is_refused(&self, words: &[&str], exit: i32, code: &str) {
+    pub(super) fn is_refused(&self, words: &[&str], exit: i32, code: &str) {
         fails(
             self.node(),
             &[&["--token-file", &self.member], words].concat(),
@@ -181,4 +181,83 @@ async fn missing_rights_do_not_look_like_missing_data() {
     site.as_root(&["acl", "delete", "r", "shop/pub/*"]);
     assert_eq!(watch.exit_code().await, Some(6));
     assert_eq!(watch.line(), "");
+}
+
+#[tokio::test]
+async fn the_token_of_a_tenant_lists_its_elections() {
+    let site = Site::start().await;
+    site.as_root(&["tenant", "create", "acme"]);
+    std::fs::write(
+        &site.member,
+        site.as_root(&["token", "create", "--role", "tenant_acme"]),
+    )
+    .unwrap();
+    let program = concord().get_program().to_str().unwrap().to_owned();
+    let list = [&program, "election", "list", "--token-file", &site.member];
+    let listed = site.as_member(&[&["election", "campaign", "acme#head", "me", "--"], &list[..]].concat());
+    assert!(listed.contains("acme#head"), "{listed}");
+}
+
+#[tokio::test]
+async fn the_file_in_the_variable_is_the_last_source_of_a_token() {
+    let site = Site::start().await;
+    let secret = site.as_root(&["token", "create", "--name", "second", "--role", "viewer"]);
+    std::fs::write(
+        &site.member,
+        site.as_root(&["token", "create", "--name", "last", "--role", "viewer"]),
+    )
+    .unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let address = site.node().http.to_string();
+    std::fs::write(path("token"), &secret).unwrap();
+    let contexts = format!(
+        "[contexts.bare]\nendpoints = ['{address}']\n[contexts.own]\nendpoints = ['{address}']\ntoken_file = 'token'\n"
+    );
+    std::fs::write(path("contexts.toml"), contexts).unwrap();
+    let ask = |words: &[&str], variables: &[(&str, &str)]| {
+        let mut command = concord();
+        command
+            .env("CONCORD_ENDPOINTS", &address)
+            .env("CONCORD_CONTEXTS", path("contexts.toml"));
+        command
+            .env("CONCORD_TOKEN_FILE", &site.member)
+            .envs(variables.iter().copied());
+        command.args(words).output().unwrap()
+    };
+    for (words, variables, name) in [
+        (&["whoami"][..], &[][..], "last"),
+        (&["whoami"], &[("CONCORD_CONTEXT", "bare")], "last"),
+        (&["whoami"], &[("CONCORD_CONTEXT", "own")], "second"),
+        (&["whoami"], &[("CONCORD_TOKEN", secret.trim())], "second"),
+        (&["whoami", "--token-file", &path("token")], &[], "second"),
+    ] {
+        let output = ask(words, variables);
+        assert!(stdout(&output).contains(name), "{words:?}: {output:?}");
+    }
+    // The variable may belong to another cluster, and a directory has tokens of its own.
+    assert_eq!(
+        ask(&["get", "k", "--context", "bare"], &[]).status.code(),
+        Some(6)
+    );
+    let directory = tempfile::tempdir().unwrap();
+    let node = concord_kv::Config::at(directory.path()).request_timeout(PATIENCE);
+    concord_kv::Concord::open(node)
+        .await
+        .unwrap()
+        .shutdown()
+        .await
+        .unwrap();
+    let written = ask(
+        &["put", "k", "v", "--dir", directory.path().to_str().unwrap()],
+        &[],
+    );
+    assert!(written.status.success(), "{written:?}");
+
+    let ready = ask(&["ready"], &[("CONCORD_TOKEN_FILE", &path("missing"))]);
+    assert!(
+        ready.status.success() && stderr(&ready).contains("CONCORD_TOKEN_FILE is ignored"),
+        "{ready:?}"
+    );
+    assert_eq!(stderr(&ask(&["ready"], &[("CONCORD_TOKEN_FILE", "")])), "");
 }
