@@ -34,6 +34,7 @@ pub(crate) enum Signal {
     User1,
     User2,
     Alarm,
+    WindowChange,
 }
 
 impl Signal {
@@ -55,6 +56,21 @@ impl Signals {
     pub(crate) fn for_job() -> Result<Self, CliError> {
         Self::listen_for_job().map_err(not_listening)
     }
+
+    /// Does the same as [`Signals::for_job`], and adds SIGWINCH, which stops some servers.
+    pub(crate) fn for_server() -> Result<Self, CliError> {
+        Self::listen_for_server().map_err(not_listening)
+    }
+}
+
+/// The processes of a job that a signal is meant for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recipients {
+    All,
+    /// The command, and the children of each shell that gets the signal. A server stops its workers itself, but a shell
+    /// forwards no signal.
+    ThroughShells,
+    Command,
 }
 
 fn not_listening(error: io::Error) -> CliError {

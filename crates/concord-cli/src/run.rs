@@ -331,7 +331,7 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
     if let Some(directory) = &session.directory {
         directory.note_gaps(&command);
     }
-    let outages = crate::outage::report(session.db.clone());
+    let outages = crate::outage::report(session.db.clone(), &command);
     let done = tokio::select! {
         biased;
         // The reports never end.

@@ -31,6 +31,10 @@ mod queues;
 mod readiness;
 mod recipes;
 mod reference;
+#[cfg(target_os = "linux")]
+mod registration_checks;
+#[cfg(target_os = "linux")]
+mod registrations;
 mod restores;
 mod saved_files;
 mod settings;

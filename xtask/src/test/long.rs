@@ -18,6 +18,8 @@ pub(super) const TESTS: &[&str] = &[
     "cli::programs::",
     "cli::recipes::",
     "cli::reference::",
+    "cli::registration_checks::",
+    "cli::registrations::",
     "cli::restores::",
     "cli::saved_files::",
     "cli::starts::the_service_for_tenants_runs_as_one_process_and_as_three",

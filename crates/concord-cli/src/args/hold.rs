@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::{ClientArgs, LevelArgs, any_duration};
+use super::{ClientArgs, LevelArgs, any_duration, positive_duration};
 
 /// How a lock or a leadership is held.
 #[derive(Clone, Debug, Args)]
@@ -96,8 +96,18 @@ pub(crate) struct RegisterArgs {
     /// after a removal of the instance, and to processes that outlast the command after a signal. Without it, 5s.
     #[arg(long, value_parser = any_duration, requires = "command")]
     pub(crate) grace: Option<std::time::Duration>,
-    /// A command with its arguments, after `--`. The instance is listed while it runs. At a signal, the instance is
-    /// deregistered first.
+    /// List the instance only while this address answers: `http://HOST:PORT/PATH` with a status from 200 to 399, or
+    /// `tcp://HOST:PORT`, which notices no hang. Three failures in a row deregister it, until the next success.
+    #[arg(long, value_name = "URL")]
+    pub(crate) check: Option<String>,
+    /// The time from the start of one check to the start of the next.
+    #[arg(long, default_value = "1s", value_parser = positive_duration, requires = "check")]
+    pub(crate) check_interval: std::time::Duration,
+    /// How long a check may take before it fails.
+    #[arg(long, default_value = "5s", value_parser = positive_duration, requires = "check")]
+    pub(crate) check_timeout: std::time::Duration,
+    /// A command with its arguments, after `--`. The instance is listed while it runs. At a signal to end, the instance
+    /// is deregistered first. SIGHUP only goes to the command.
     #[arg(last = true)]
     pub(crate) command: Vec<std::ffi::OsString>,
     #[command(flatten)]
@@ -107,7 +117,7 @@ pub(crate) struct RegisterArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegistryCommand {
     /// Register an instance until interrupted, or while a command runs.
-    Register(RegisterArgs),
+    Register(Box<RegisterArgs>),
     /// List the instances of a service, or all services.
     List {
         /// The name of the service.

@@ -7,6 +7,7 @@ mod helper;
 mod job;
 mod new_owner;
 mod pause;
+mod program;
 
 use std::fs::File;
 use std::io;
@@ -25,7 +26,11 @@ use tokio::signal::unix::{Signal as Listener, SignalKind, signal};
 pub(crate) use self::guard::run_if_guard;
 pub(crate) use self::job::Job;
 pub(crate) use self::new_owner::NewOwner;
+pub(crate) use self::program::check_executable;
 use super::Signal;
+
+/// Whether a server can survive [`Signal::Hangup`], and take it for a request to reload.
+pub(crate) const HANGUP_MAY_RELOAD: bool = true;
 
 /// Returns whether the process has a limit that counts addresses, and not only the memory in use.
 pub(crate) fn limits_addresses() -> bool {
@@ -131,7 +136,7 @@ impl Resizes {
 pub(crate) struct Signals(Vec<(Signal, Listener)>);
 
 impl Signals {
-    const ALL: [Signal; 7] = [
+    const ALL: [Signal; 8] = [
         Signal::Terminate,
         Signal::Interrupt,
         Signal::Hangup,
@@ -139,6 +144,7 @@ impl Signals {
         Signal::User1,
         Signal::User2,
         Signal::Alarm,
+        Signal::WindowChange,
     ];
 
     pub(super) fn listen() -> io::Result<Self> {
@@ -146,10 +152,18 @@ impl Signals {
     }
 
     pub(super) fn listen_for_job() -> io::Result<Self> {
+        Self::listen_unless_ignored(|kind| kind != Signal::WindowChange)
+    }
+
+    pub(super) fn listen_for_server() -> io::Result<Self> {
+        Self::listen_unless_ignored(|_| true)
+    }
+
+    fn listen_unless_ignored(is_wanted: fn(Signal) -> bool) -> io::Result<Self> {
         // A signal that is ignored at the start, as under `nohup`, gets no handler, so the job ignores it too. SIGPIPE and
         // SIGCHLD are exceptions. Without `/proc`, the ignored signals are unknown, and are forwarded like the others.
         let ignored = ignored_signals().unwrap_or(0);
-        Self::listen_for(|kind| ignored & (1 << (kind.number() - 1)) == 0)
+        Self::listen_for(|kind| is_wanted(*kind) && ignored & (1 << (kind.number() - 1)) == 0)
     }
 
     fn listen_for(is_wanted: impl Fn(&Signal) -> bool) -> io::Result<Self> {
@@ -195,6 +209,7 @@ const fn system_signal(signal: Signal) -> process::Signal {
         Signal::User1 => process::Signal::USR1,
         Signal::User2 => process::Signal::USR2,
         Signal::Alarm => process::Signal::ALARM,
+        Signal::WindowChange => process::Signal::WINCH,
     }
 }
 

@@ -2,11 +2,12 @@
 
 mod job;
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom};
 use std::os::windows::fs::FileExt as _;
 use std::os::windows::io::AsHandle;
-use std::path::{Component, Path, Prefix};
+use std::path::{Component, Path, PathBuf, Prefix};
 use std::process::ExitCode;
 
 use tokio::signal::windows as events;
@@ -14,6 +15,29 @@ use winapi_util::{HandleRef, console};
 
 pub(crate) use self::job::Job;
 use super::Signal;
+
+/// The console is closing, and Windows ends all of its processes.
+pub(crate) const HANGUP_MAY_RELOAD: bool = false;
+
+/// Checks only that the program exists, in one of the folders that a start searches.
+pub(crate) fn check_executable(program: &OsStr) -> io::Result<()> {
+    let mut folders = vec![PathBuf::new()];
+    folders.extend(std::env::current_exe()?.parent().map(Path::to_owned));
+    if let Some(root) = std::env::var_os("SystemRoot").map(PathBuf::from) {
+        folders.extend([root.join("System32"), root]);
+    }
+    folders.extend(std::env::split_paths(
+        &std::env::var_os("PATH").unwrap_or_default(),
+    ));
+    let mut with_extension = program.to_owned();
+    with_extension.push(".exe");
+    let has_program =
+        |folder: &PathBuf| folder.join(program).exists() || folder.join(&with_extension).exists();
+    match folders.iter().any(has_program) {
+        true => Ok(()),
+        false => Err(io::ErrorKind::NotFound.into()),
+    }
+}
 
 pub(crate) const HOME: &str = "USERPROFILE";
 
@@ -145,6 +169,10 @@ impl Signals {
         Self::listen()
     }
 
+    pub(super) fn listen_for_server() -> io::Result<Self> {
+        Self::listen()
+    }
+
     pub(crate) async fn next(&mut self) -> Signal {
         tokio::select! {
             biased;
@@ -168,6 +196,7 @@ impl Signal {
             Self::User2 => 12,
             Self::Alarm => 14,
             Self::Terminate => 15,
+            Self::WindowChange => 28,
         }
     }
 }

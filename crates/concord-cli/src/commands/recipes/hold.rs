@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use super::supervisor::{Holding, Loss, NOTE_DELAY, Supervisor};
 use crate::args::{HoldArgs, LockArgs};
 use crate::error::CliError;
-use crate::os::{Outcome, Signals, host_name};
+use crate::os::{Outcome, Recipients, Signals, host_name};
 use crate::output::note;
 use crate::output::records::value_cell;
 use crate::session::Session;
@@ -146,6 +146,9 @@ pub(super) struct Held {
 }
 
 impl Holding for Held {
+    /// No process may work on without the name.
+    const RECIPIENTS: Recipients = Recipients::All;
+
     fn variables(&self) -> Vec<(String, String)> {
         let kind = if self.is_election { "ELECTION" } else { "LOCK" };
         let facts = [

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::error::CliError;
-use crate::os::{Job, KILL_INTERVAL, Outcome, Signal, Signals};
+use crate::os::{Job, KILL_INTERVAL, Outcome, Recipients, Signal, Signals};
 use crate::output::note;
 
 /// How long a wait for a name, or for the rest of a job, may take before a note says why.
@@ -19,17 +19,31 @@ const GRACE_DEFAULT: Duration = Duration::from_secs(5);
 
 /// What this process holds while a job runs: a lock, a leadership or a registration.
 pub(super) trait Holding {
+    /// The processes that get a signal to end, also at a loss.
+    const RECIPIENTS: Recipients;
+
+    /// Returns whether a signal asks the job to end. Any other goes only to the command.
+    fn ends_job(signal: Signal) -> bool {
+        signal.asks_to_end()
+    }
+
     /// Returns the variables that tell the command about it.
     fn variables(&self) -> Vec<(String, String)>;
 
     /// Waits until it is lost.
     async fn lost(&self) -> Loss;
 
-    /// Runs before a signal reaches the job, and after the command has exited.
+    /// Runs when the command has started.
+    fn job_started(&mut self) {}
+
+    /// Runs before a signal to end reaches the job, and after the command has exited.
     async fn job_ends(&mut self) {}
 
     /// Returns the note for a command whose processes outlast it.
     fn while_rest_runs(&self) -> String;
+
+    /// Runs if the job has ended, and has left daemons behind.
+    fn daemons_remain(&self) {}
 }
 
 /// The end of a [`Holding`] that this process has not caused.
@@ -71,6 +85,7 @@ impl<H: Holding> Supervisor<'_, H> {
                 program: program.display().to_string(),
                 source,
             })?;
+        self.held.job_started();
         let loss = match self.follow(&mut job, grace.unwrap_or(GRACE_DEFAULT)).await {
             Ok(0) => return Ok(()),
             Ok(code) => return Err(CliError::Exited(code)),
@@ -79,11 +94,26 @@ impl<H: Holding> Supervisor<'_, H> {
         let safe_grace = loss
             .time_left
             .map_or(GRACE_DEFAULT, |left| left.min(GRACE_DEFAULT));
-        job.terminate();
-        if timeout(grace.unwrap_or(safe_grace), job.ended()).await.is_err() && !job.kill_all().await {
+        if !self.stop(&mut job, grace.unwrap_or(safe_grace)).await && !job.kill_all().await {
             note("a process of the command cannot be killed, and still runs: it may belong to another user");
         }
         Err(loss.error)
+    }
+
+    /// Asks the job to end after a loss. Returns `false` if it must be killed.
+    async fn stop(&mut self, job: &mut Job, grace: Duration) -> bool {
+        job.terminate(H::RECIPIENTS);
+        if H::RECIPIENTS != Recipients::All {
+            if timeout(grace, job.exited()).await.is_err() {
+                return false;
+            }
+            // As after a signal: the child of a shell may still be stopping its workers, which have had no signal yet.
+            if timeout(grace, job.ended()).await.is_ok() {
+                return true;
+            }
+            job.terminate(Recipients::All);
+        }
+        timeout(grace, job.ended()).await.is_ok()
     }
 
     /// Forwards signals until the job has ended. Returns the exit code of the command. Fails at a loss.
@@ -93,13 +123,14 @@ impl<H: Holding> Supervisor<'_, H> {
             tokio::select! {
                 biased;
                 // Ctrl-C reaches the command at the same time, and must be noticed before its exit.
-                signal = self.signals.next() => {
-                    if signal.asks_to_end() {
-                        stage = Stage::Signalled;
-                        self.held.job_ends().await;
-                    }
-                    job.forward(signal).await;
-                }
+                signal = self.signals.next() => if H::ends_job(signal) {
+                    stage = Stage::Signalled;
+                    self.held.job_ends().await;
+                    job.forward(signal, H::RECIPIENTS).await;
+                } else {
+                    // Such a signal would kill the processes that do not expect it.
+                    job.forward(signal, Recipients::Command).await;
+                },
                 // A result that is ready is used, even if the name is lost at the same time.
                 outcome = job.exited() => break outcome,
                 lost = self.held.lost() => return Err(lost),
@@ -112,6 +143,9 @@ impl<H: Holding> Supervisor<'_, H> {
         // This lets the runtime deliver a signal that came together with the exit.
         tokio::task::yield_now().await;
         self.follow_rest(job, stage, grace).await?;
+        if job.has_daemons() {
+            self.held.daemons_remain();
+        }
         Ok(outcome.code())
     }
 
@@ -125,8 +159,8 @@ impl<H: Holding> Supervisor<'_, H> {
                 // A signal comes first, because it decides whether daemons may stay.
                 signal = self.signals.next() => if signal.asks_to_end() {
                     match signal == Signal::Terminate {
-                        true => job.forward(signal).await,
-                        false => job.terminate(),
+                        true => job.forward(signal, Recipients::All).await,
+                        false => job.terminate(Recipients::All),
                     }
                     if stage != Stage::Terminated {
                         stage = Stage::Terminated;
@@ -140,7 +174,7 @@ impl<H: Holding> Supervisor<'_, H> {
                         job.kill();
                         timer.set(sleep(KILL_INTERVAL));
                     } else {
-                        job.terminate();
+                        job.terminate(Recipients::All);
                         stage = Stage::Terminated;
                         timer.set(sleep(grace));
                     }

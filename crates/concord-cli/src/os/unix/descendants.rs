@@ -8,6 +8,8 @@ use std::{fs, io};
 
 use rustix::process::{Pid, getpid};
 
+use super::program::is_shell;
+
 /// The descendants that started after [`Descendants::adopt`].
 #[derive(Debug)]
 pub(super) struct Descendants {
@@ -82,6 +84,31 @@ impl Descendants {
         }
         Ok(found)
     }
+}
+
+/// Returns the children of `command` if it is a shell, and those of each shell among them. Parents must precede their children.
+///
+/// The orphans that `reaper` has adopted count as children of the command, because no other process would stop them.
+pub(super) fn through_shells(command: Option<Pid>, reaper: Pid, mut descendants: Vec<Pid>) -> Vec<Pid> {
+    let Some(command) = command.filter(|pid| runs_shell(*pid)) else {
+        return Vec::new();
+    };
+    let mut shells = vec![command, reaper];
+    descendants.retain(|pid| {
+        let parent = Process::read(*pid).and_then(|process| Pid::from_raw(process.parent));
+        let is_reached = parent.is_some_and(|parent| shells.contains(&parent));
+        if is_reached && runs_shell(*pid) {
+            shells.push(*pid);
+        }
+        is_reached
+    });
+    descendants
+}
+
+/// The name of a process is that of its script, but its arguments begin with the interpreter.
+fn runs_shell(pid: Pid) -> bool {
+    let arguments = fs::read(format!("/proc/{}/cmdline", pid.as_raw_pid())).unwrap_or_default();
+    is_shell(arguments.split(|byte| *byte == 0))
 }
 
 /// Returns whether the process table shows a process with this id.

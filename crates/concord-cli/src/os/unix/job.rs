@@ -16,11 +16,12 @@ use rustix::termios::tcgetpgrp;
 use tokio::signal::unix::{Signal as Listener, SignalKind, signal};
 use tokio::time::timeout;
 
-use super::descendants::{Descendants, group_of, is_listed};
+use super::descendants::{Descendants, group_of, is_listed, through_shells};
 use super::group::{Delivery, GroupSignals};
 use super::guard::{Guard, Report};
+use super::program::starts_shell;
 use super::system_signal;
-use crate::os::{Outcome, Signal};
+use crate::os::{Outcome, Recipients, Signal};
 
 /// How often the rest of a job is checked. No signal says that a process has become a daemon.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -39,6 +40,8 @@ pub(crate) struct Job {
     group_signals: Option<GroupSignals>,
     /// Whether the guard has reported this.
     has_only_daemons: bool,
+    /// Whether the command has started as a shell. Only [`Members::Group`] needs and sets this.
+    has_shell: bool,
 }
 
 /// How the processes of the job are found. The first way that works is used.
@@ -83,11 +86,15 @@ impl Job {
             guard: None,
             group_signals: None,
             has_only_daemons: false,
+            has_shell: false,
         })
     }
 
     /// Starts the command as a child of this process.
     pub(super) fn start(&mut self, mut command: Command) -> io::Result<Pid> {
+        if let Members::Group = self.members {
+            self.has_shell = starts_shell(command.get_program());
+        }
         let spawn = |command: &mut Command| {
             if let Members::Group = self.members {
                 command.process_group(0);
@@ -152,6 +159,11 @@ impl Job {
         }
     }
 
+    /// Returns whether [`Job::ended_except_daemons`] has left a process behind.
+    pub(crate) fn has_daemons(&self) -> bool {
+        !self.list().is_empty()
+    }
+
     /// Returns whether a process may be left.
     fn is_running(&mut self, list: fn(&Descendants) -> io::Result<Vec<Pid>>) -> bool {
         self.reap();
@@ -193,15 +205,12 @@ impl Job {
         }
     }
 
-    /// Forwards a signal that this process has received to the processes that have not received it too.
-    pub(crate) async fn forward(&mut self, signal: Signal) {
+    /// Forwards a signal that this process has received to the recipients that have not received it too.
+    pub(crate) async fn forward(&mut self, signal: Signal, recipients: Recipients) {
         let number = system_signal(signal);
+        // Only the requests to end are noted for the group.
         if !signal.asks_to_end() {
-            // Such a signal would kill the processes that do not expect it.
-            if let Some(command) = self.running_command(&self.list()) {
-                process::kill_process(command, number).ok();
-            }
-            return;
+            return self.send(number, recipients);
         }
         // A key is meant for the foreground. An interactive command may keep its other processes.
         let may_be_key = matches!(signal, Signal::Interrupt | Signal::Quit) && self.is_foreground();
@@ -211,9 +220,9 @@ impl Job {
             Some(Delivery::Group) => {
                 // The id of a group from another PID namespace is 0, which only the process table can show.
                 let own = group_of(process::getpid());
-                self.send_to(number, |pid| group_of(pid) != own);
+                self.send_to(number, recipients, |pid| group_of(pid) != own);
             }
-            Some(Delivery::HolderOnly) | None => self.send(number),
+            Some(Delivery::HolderOnly) | None => self.send(number, recipients),
         }
     }
 
@@ -232,29 +241,43 @@ impl Job {
         group.is_some_and(|group| process::getpgid(self.command) == Ok(group))
     }
 
-    /// Asks all processes to exit.
-    pub(crate) fn terminate(&mut self) {
-        self.send(process::Signal::TERM);
+    /// Asks processes to exit.
+    pub(crate) fn terminate(&mut self, recipients: Recipients) {
+        self.send(process::Signal::TERM, recipients);
     }
 
     /// Kills all processes. One that starts at this moment can be missed.
     pub(crate) fn kill(&mut self) {
-        self.send(process::Signal::KILL);
+        self.send(process::Signal::KILL, Recipients::All);
     }
 
     /// Errors are ignored: a process has exited, or belongs to another user and is waited for.
-    fn send(&self, signal: process::Signal) {
-        if let (Members::Group, Some(group)) = (&self.members, self.command) {
+    fn send(&self, signal: process::Signal, recipients: Recipients) {
+        // Without a list of processes, only the group reaches the children of a shell.
+        let is_for_group = match recipients {
+            Recipients::All => true,
+            Recipients::ThroughShells => self.has_shell,
+            Recipients::Command => false,
+        };
+        if is_for_group && let (Members::Group, Some(group)) = (&self.members, self.command) {
             process::kill_process_group(group, signal).ok();
             return;
         }
-        self.send_to(signal, |_| true);
+        self.send_to(signal, recipients, |_| true);
     }
 
-    fn send_to(&self, signal: process::Signal, is_wanted: impl Fn(Pid) -> bool) {
+    fn send_to(&self, signal: process::Signal, recipients: Recipients, is_wanted: impl Fn(Pid) -> bool) {
         let mut others = self.list();
-        let (command, guard) = (self.running_command(&others), self.guard.as_ref().map(Guard::pid));
+        let command = self.running_command(&others);
+        let guard = self.guard.as_ref().map(Guard::pid);
         others.retain(|pid| ![command, guard].contains(&Some(*pid)));
+        let others = match recipients {
+            Recipients::All => others,
+            Recipients::ThroughShells => {
+                through_shells(command, guard.unwrap_or_else(process::getpid), others)
+            }
+            Recipients::Command => Vec::new(),
+        };
         for pid in command.into_iter().chain(others).filter(|pid| is_wanted(*pid)) {
             process::kill_process(pid, signal).ok();
         }

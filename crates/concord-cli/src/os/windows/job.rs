@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::process::Child;
 use win32job::ExtendedLimitInfo;
 
-use crate::os::{Outcome, Signal};
+use crate::os::{Outcome, Recipients, Signal};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -54,6 +54,11 @@ impl Job {
         self.ended().await;
     }
 
+    /// A process that has left the job object is unknown.
+    pub(crate) const fn has_daemons(&self) -> bool {
+        false
+    }
+
     fn is_running(&mut self) -> bool {
         let is_used =
             |object: &win32job::Job| !object.query_process_id_list().is_ok_and(|ids| ids.is_empty());
@@ -61,7 +66,7 @@ impl Job {
     }
 
     /// The console sends its events to the job itself.
-    pub(crate) fn forward(&mut self, signal: Signal) -> std::future::Ready<()> {
+    pub(crate) fn forward(&mut self, signal: Signal, _: Recipients) -> std::future::Ready<()> {
         if signal == Signal::Terminate {
             self.kill();
         }
@@ -69,7 +74,7 @@ impl Job {
     }
 
     /// A process cannot be asked to exit, so it is killed: it would otherwise work on without its lock.
-    pub(crate) fn terminate(&mut self) {
+    pub(crate) fn terminate(&mut self, _: Recipients) {
         self.kill();
     }
 
