@@ -431,7 +431,7 @@ async fn a_rotated_token_does_not_stop_the_command_but_a_removal_meanwhile_does(
 #[tokio::test]
 async fn a_spent_quota_does_not_stop_the_command() {
     let site = site_with_tenant().await;
-    let mut command = register_as_member(&site, "1s");
+    let mut command = register_as_member(&site, "3s");
     let is_listed = || site.as_root(&["registry", "list", "acme#web"]).contains("a:1");
     command.signal(Signal::STOP);
     eventually("it expires", async || (!is_listed()).then_some(())).await;

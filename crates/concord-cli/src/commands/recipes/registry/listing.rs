@@ -142,9 +142,9 @@ impl<'a> Listing<'a> {
             let Err(error) = self.registrar.unlist().await else {
                 return Ok(());
             };
-            // The handle has repeated a request in an outage already.
-            let is_repeated = self.registrar.is_transient(&error) && error.kind() != ErrorKind::RateLimited;
-            if is_repeated || began.elapsed() + REFUSAL_PAUSE >= self.args.client.timeout {
+            // The handle has repeated a request in an outage already, and a missing permission does not return in seconds.
+            let may_pass = matches!(error.kind(), ErrorKind::RateLimited | ErrorKind::Unauthorized);
+            if !may_pass || began.elapsed() + REFUSAL_PAUSE >= self.args.client.timeout {
                 return Err(error);
             }
             self.pause_after(&error).await;
