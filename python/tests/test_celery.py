@@ -20,6 +20,8 @@ from kombu.exceptions import OperationalError
 from processes import PATIENCE, Node, background, frozen, outlast, wait_for
 from relay import rejection
 
+from concord_kv.celery import _results
+
 pools = pytest.mark.parametrize("pool", ["prefork", "solo", "threads", "gevent"])
 
 
@@ -415,6 +417,34 @@ def test_workers_wait_through_an_outage_at_their_start_and_for_their_results(sho
     node.start()
     wait_for(node.is_ready)
     assert get(result) == "a" and shop.starts("a") == shop.starts("b") == [False]
+
+
+def test_a_worker_that_starts_on_a_full_disk_waits_without_reconnecting(shop, relay, remote):
+    shop = shop(relay.url.replace("http", "concord"))
+    result = shop.s("echo", 1).delay()
+    refused = []
+
+    def refuse_new_data(path, body):
+        if body is not None and path.endswith(("/txn", "/leases", "/workers")):
+            refused.append(path)
+            return rejection(503, "overloaded", retryable=True, reason="disk_full")
+        return None
+
+    relay.intercept = refuse_new_data
+    shop.worker()
+    wait_for(lambda: len(refused) > 3)
+    relay.intercept = lambda *_: None
+    assert get(result) == 1 and "Connection to broker lost" not in shop.log()
+
+
+def test_a_result_reaches_its_caller_although_the_search_for_dropped_ones_fails(shop, relay, remote, monkeypatch):
+    monkeypatch.setattr(_results, "_DROPPED_SECONDS", 0)
+    app = shop(relay.url.replace("http", "concord")).app
+    app.backend.mark_as_done("finished", 7)
+    failures = iter([rejection(429, "rate_limited", retryable=True)])
+    relay.intercept = lambda path, _: next(failures, None) if "evicted" in path else None
+    found = app.backend.get_many(["finished"], timeout=PATIENCE, max_iterations=3)
+    assert [meta["result"] for _, meta in found] == [7] and next(failures, None) is None
 
 
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])

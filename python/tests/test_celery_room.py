@@ -6,6 +6,8 @@ import os
 import random
 import subprocess
 import time
+import uuid
+from datetime import datetime, timedelta, timezone
 
 import pytest
 from celery import chain, chord, group
@@ -17,7 +19,7 @@ from processes import PATIENCE, outlast, wait_for
 from relay import rejection
 
 import concord_kv
-from concord_kv.celery import ResultLost, StoreFull, _share
+from concord_kv.celery import ResultLost, StoreFull, _room, _share
 
 LIMIT = 1 << 20
 
@@ -108,7 +110,12 @@ def test_each_accepted_task_of_random_batches_ends_and_none_runs_again(
 
 
 @pytest.mark.parametrize("kind", ["chain", "callback", "group", "chord"])
-def test_a_successor_has_the_position_of_its_parent(shop, kind):
+@pytest.mark.parametrize("is_near_limit", [False, True], ids=["room", "near_limit"])
+def test_a_successor_has_the_position_of_its_parent_only_near_the_limit(shop, db, kind, is_near_limit):
+    set_limit(db, 4 * LIMIT)
+    # The store counts a quarter more, so these are 55 and 82 percent of it.
+    for number in range(21 if is_near_limit else 14):
+        db.put(f"other{number}", os.urandom(LIMIT // 8))
     shop = shop(worker_prefetch_multiplier=1)
 
     def note(name):
@@ -124,8 +131,76 @@ def test_a_successor_has_the_position_of_its_parent(shop, kind):
     others = [note(f"other{number}").delay() for number in range(20)]
     shop.worker(pool="prefork", concurrency=1)
     get(others[-1])
+    get(shop.app.AsyncResult("successor"))
     order = [id for id, _ in shop.runs()]
-    assert order.index("successor") < order.index("other10")
+    if is_near_limit:
+        assert order.index("successor") < order.index("other10")
+    else:
+        assert order.index("successor") > order.index("other19")
+
+
+def test_long_chains_hold_back_no_later_task_while_the_store_has_room(shop):
+    shop = shop(task_acks_late=True, worker_prefetch_multiplier=1)
+    for _ in range(2):
+        chain(shop.s("grow", 4) for _ in range(20)).delay()
+    plain = shop.s("grow", 4).delay()
+    shop.worker(pool="prefork", concurrency=2)
+    get(plain)
+    assert [id for id, _ in shop.runs()].index(plain.id) < 20
+
+
+def test_a_link_is_not_as_old_as_its_parent_while_the_store_has_room(shop, db, directory):
+    shop = shop()
+    parent = shop.s("echo", 1).set(eta=datetime.now(timezone.utc) - timedelta(minutes=20))
+    (parent | shop.s("echo").set(queue="unread")).delay()
+    assert "a job that has been due" in health(directory)
+    shop.worker(pool="solo")
+    wait_for(lambda: db.queue("unread").status().waiting)
+    assert "a job that has been due" not in health(directory)
+
+
+def test_a_successor_goes_first_if_the_token_may_not_read_the_size(shop, relay, remote):
+    relay.intercept = lambda path, _: path.endswith("/cluster/limit") and rejection(403, "forbidden")
+    shop = shop(relay.url.replace("http", "concord"))
+    shop.s("echo", "later").set(queue="unread").delay()
+    parent = shop.s("echo", 1).set(eta=datetime.now(timezone.utc) - timedelta(minutes=20))
+    (parent | shop.s("echo").set(queue="unread", task_id="successor")).delay()
+    shop.worker(pool="solo")
+    wait_for(lambda: remote.queue("unread").status().waiting == 2)
+    assert "successor" in remote.queue("unread").jobs("waiting")[0].value["message"]
+
+
+@pytest.mark.parametrize("cause", ["parent", "eta"])
+def test_chains_with_one_due_time_do_not_fill_the_store(shop, db, short_wait, cause):
+    set_limit(db, 4 * LIMIT)
+    shop = shop()
+    eta = {"eta": datetime.now(timezone.utc)} if cause == "eta" else {}
+    ends = [f"save{number}" for number in range(60)]
+    chains = [shop.s("grow", 100_000).set(**eta) | shop.s("grow", 4).set(task_id=end) for end in ends]
+    for signature in chains if cause == "eta" else [shop.s("grow", 4) | group(chains)]:
+        signature.delay()
+    shop.worker("--loglevel", "warning", app=short_wait, pool="prefork", concurrency=2)
+    assert [len(get(shop.app.AsyncResult(end))) for end in ends] == [4] * 60
+
+
+@pytest.mark.parametrize(("other_eighths", "tasks"), [(5, 200), (7, 70)])
+def test_fresh_results_leave_room_for_the_writes_of_the_application(shop, db, other_eighths, tasks):
+    set_limit(db, 8 * LIMIT)
+    shop = shop()
+    for _ in range(tasks):
+        shop.s("grow", 20_000).delay()
+    # The store counts a quarter more.
+    for number in range(other_eighths):
+        db.put(f"other{number}", os.urandom(LIMIT * 4 // 5))
+    shop.worker("--loglevel", "warning", pool="prefork", concurrency=2)
+
+    def has_ended():
+        db.put(f"order{uuid.uuid4()}", 1)
+        assert store_size(db) < 8 * LIMIT
+        return is_drained(db) and len(shop.runs()) == tasks
+
+    wait_for(has_ended)
+    assert db.record("@celery:evicted")
 
 
 def test_a_task_that_keeps_sending_itself_starves_no_other(shop):
@@ -224,7 +299,9 @@ def test_callers_learn_the_end_of_many_tasks_although_no_state_fits(shop, db, sh
     assert len(db.scan("@celery:evicted#")) < 16
 
 
-def test_no_fresh_result_expires_while_producers_are_admitted(shop, db):
+def test_no_fresh_result_expires_while_producers_are_admitted(shop, db, monkeypatch):
+    # Within a second, the results could fill the rest of so small a store.
+    monkeypatch.setattr(_room, "_READ_SECONDS", 0)
     set_limit(db, 2 * LIMIT)
     db.put("other", os.urandom(LIMIT * 6 // 5))
     shop = shop()

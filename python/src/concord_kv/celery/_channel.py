@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
+import time
 import uuid
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
@@ -13,18 +14,21 @@ from amqp.protocol import queue_declare_ok_t
 from kombu import Message
 from kombu.transport.base import StdChannel
 
+from .._drivers import T
 from .._drivers.threads import finish
-from .._errors import Error
+from .._errors import Error, is_throttled
 from .._log import log
 from .._operations import queues
 from .._operations.claimer import Claimer
 from .._operations.claims import Claim
+from .._times import steady_clock
 from .._values import Fields
 from . import _envelopes, _jobs, _publisher
 from ._broadcasts import BroadcastFeed
 from ._consumer import Consumer
 from ._feed import Feed
 from ._prefetch import Prefetch
+from ._revocations import has_worker
 from ._settlements import Settlements
 from ._store import count_keys, kombu_errors, queue_name
 from ._topology import QueueOptions
@@ -34,6 +38,7 @@ if TYPE_CHECKING:
 
 _EXPIRES = "x-expires"
 _NAMED_TASKS_MAX = 5
+_REFUSED_PAUSE_SECONDS = 0.5
 
 
 class Channel(StdChannel):
@@ -84,8 +89,7 @@ class Channel(StdChannel):
 
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
         if exchange:
-            with kombu_errors(self._client):
-                self._topology.bind(queue, exchange, routing_key or "")
+            self._set_up(lambda: self._topology.bind(queue, exchange, routing_key or ""))
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
         with kombu_errors(self._client):
@@ -138,8 +142,7 @@ class Channel(StdChannel):
         self, queue: str, no_ack: bool, callback: Callable[..., object], consumer_tag: str = "", **_: Any
     ) -> str:
         consumer = Consumer(self, self._transport.inbox(), queue, no_ack, callback)
-        with kombu_errors(self._client):
-            positions = self._topology.listen(queue)
+        positions = self._set_up(lambda: self._topology.listen(queue))
         for exchange, after in positions.items():
             matches = self._matcher(queue, exchange)
             root = self._topology.root
@@ -246,6 +249,18 @@ class Channel(StdChannel):
         if claim := self._settle(message.delivery_tag):
             self._start_settlements().give_back([claim])
         return True
+
+    def _set_up(self, write_bindings: Callable[[], T]) -> T:
+        """A worker repeats a refused write until its timeout, as on a full disk. Celery would reconnect at once."""
+        deadline = steady_clock() + self._client.settings.timeout
+        with kombu_errors(self._client):
+            while True:
+                try:
+                    return write_bindings()
+                except Error as error:
+                    if not (is_throttled(error) and has_worker() and steady_clock() < deadline):
+                        raise
+                time.sleep(_REFUSED_PAUSE_SECONDS)
 
     def _settle(self, tag: int) -> Claim | None:
         """A broadcast has no claim. Nor has a message any more whose channel is closed."""

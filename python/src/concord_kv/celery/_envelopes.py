@@ -15,7 +15,7 @@ FORMAT = 1
 START_PROPERTY = "concord_start"
 # The property by which the process of a task can end the claim of its job.
 CLAIM_PROPERTY = "concord_claim"
-# The due time of a delivered job. A message that is sent with it gets that position in its queue.
+# The due time of a delivered job. Near the limit of the store, a task that is sent with it goes before that time.
 DUE_PROPERTY = "concord_due"
 
 

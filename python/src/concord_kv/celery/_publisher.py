@@ -16,7 +16,7 @@ from .._values import Fields
 from . import _envelopes, _once, _reserve, _revocations, _work
 from ._bindings import broadcast_key
 from ._losses import ResultLost, StoreFull
-from ._room import BEGUN_WORK, Need
+from ._room import BEGUN_WORK, Need, room_of
 from ._store import commit, is_full, run, transaction
 from ._topology import Topology
 
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 _BROADCAST_TTL = "1h"
 # The store remembers a write id for two minutes.
 _RETRY_SECONDS_MAX = 100
+# With the same due time, a successor would come after all siblings of its parent.
+_LEAD_SECONDS = 0.001
 _HEARTBEATS = ("worker.online", "worker.heartbeat", "worker.offline")
 
 
@@ -58,16 +60,14 @@ def _publish(transport: Transport, message: Fields, exchange: str, routing_key: 
     task_id = _envelopes.task_id(headers)
     queues, has_listeners = _destinations(topology, exchange, routing_key, task_id)
     transport.revocations.store(_revocations.revoked_by(message, exchange))
-    due = _envelopes.due_time(headers)
-    if due is None:
-        due = message["properties"].get(_envelopes.DUE_PROPERTY)
+    size = len(envelope["message"])
+    due = None if task_id is None else _due_time(client, message, size)
     steps = _job_steps(transport, envelope, queues, task_id, due)
     key = broadcast_key(topology.root, exchange) if has_listeners else None
     if key:
         steps.append({"put": {"key": key, "value": envelope, "ttl": _BROADCAST_TTL}})
     if not steps:
         return
-    size = len(envelope["message"])
     if task_id is not None:
         _send_if_room(client, lambda: _write_task(client, steps, envelope), message, size)
     elif queues and _is_reply(message):
@@ -78,6 +78,17 @@ def _publish(transport: Transport, message: Fields, exchange: str, routing_key: 
         except Error as error:
             if not (is_full(error) and key and not queues and _reserve.broadcast(client, key, envelope)):
                 raise
+
+
+def _due_time(client: Client, message: Fields, size: int) -> float | None:
+    """Returns `None` for a task that joins the end of its queue. So does a successor, while the store has room."""
+    eta = _envelopes.due_time(message["headers"])
+    if eta is not None:
+        return eta
+    parent_due: float | None = message["properties"].get(_envelopes.DUE_PROPERTY)
+    if parent_due is None or not room_of(client).is_near_limit(size):
+        return None
+    return parent_due - _LEAD_SECONDS
 
 
 def _send_if_room(client: Client, write: Callable[[], None], message: Fields, size: int) -> None:

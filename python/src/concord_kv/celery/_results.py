@@ -69,6 +69,7 @@ class Waiter:
 
     def next_changes(self, interval: float) -> Iterator[Change]:
         """Gives the stored values at first, and then waits up to `interval` for changes. It outlasts an outage."""
+        changes: list[tuple[str, Any, int]] = []
         try:
             changes = self._read() if self._query is None else self._poll(self._query, interval)
             if steady_clock() >= min(self._next_search, self._deadline):
@@ -83,9 +84,10 @@ class Waiter:
                 finish(self._outage.pause(error))
             else:
                 raise
-            return
-        self.last_error = None
-        self._outage.end()
+        else:
+            self.last_error = None
+            self._outage.end()
+        # The watch has advanced beyond these changes, even if the search after it has failed.
         for key, value, revision in changes:
             if key in self.pending and revision != self._passed.get(key):
                 self._passed[key] = revision

@@ -12,6 +12,9 @@ from ._store import read
 # The parts of the limit up to which tasks are accepted: new ones, and those of a running task or of a begun group.
 NEW_WORK = 7 / 8
 BEGUN_WORK = 15 / 16
+# The store is near its limit if this many further messages of a size would take it beyond this part.
+_NEAR_MESSAGES = 64
+_NEAR_PART = 13 / 16
 # A process reads the size again after this time, or when it has sent this part of the limit.
 _READ_SECONDS = 1
 _READ_PART = 256
@@ -69,11 +72,19 @@ class Room:
     def has(self, need: Need) -> bool:
         """Whether the data is below its part of the limit. It counts the bytes of the write that follows."""
         size = self.size
-        is_outdated = steady_clock() >= self._next_read
-        if is_outdated or (size and (self._sent > size.limit // _READ_PART or size.data >= size.limit * need.part)):
+        if self._is_outdated() or (size and size.data >= size.limit * need.part):
             size = self.read()
         self._sent += need.size
         return size is None or size.data < size.limit * need.part
+
+    def is_near_limit(self, message_bytes: int) -> bool:
+        """Whether messages of this size must not accumulate. It counts the bytes of the write that follows."""
+        size = self.read() if self._is_outdated() else self.size
+        self._sent += message_bytes
+        if size is None:
+            # A store that hides its size may be nearly full.
+            return steady_clock() < self._refused_until
+        return size.data + _NEAR_MESSAGES * message_bytes > size.limit * _NEAR_PART
 
     def note_full(self, seconds: float) -> float:
         """Returns since when the store is full. Tasks share that wait, or the queues would hardly drain."""
@@ -88,6 +99,10 @@ class Room:
             f"the store has {data} of {limit} bytes, and keeps the rest for tasks that it has accepted: let workers "
             "empty the queues, store fewer results, delete other data, or raise the limit with `concord cluster limit`",
         )
+
+    def _is_outdated(self) -> bool:
+        size = self.size
+        return steady_clock() >= self._next_read or (size is not None and self._sent > size.limit // _READ_PART)
 
 
 @functools.lru_cache(maxsize=8)

@@ -1,6 +1,7 @@
 """Keeps the results that have a deadline within their share of the store. Beyond it, the oldest expire early.
 
-A fresh result expires only for a write that lacks room, when producers are refused.
+A fresh result expires only while producers are refused: for a write that lacks room, or to leave the last sixteenth of
+the store to the application's writes.
 The store knows only its whole size. So the size of the results is their number times the average of a sample.
 """
 
@@ -16,7 +17,7 @@ from .._times import steady_clock
 from .._values import Fields
 from . import _results
 from ._losses import EVICTED, PASSED_ON, mark_key
-from ._room import NEW_WORK, Need, Size, room_of
+from ._room import BEGUN_WORK, NEW_WORK, Need, Size, room_of
 from ._store import commit, count_keys, encode_ttl, read
 
 FRESH_SECONDS = 60
@@ -27,6 +28,8 @@ _SHARE_MIN = 1 / 16
 _STORE_MAX = 3 / 4
 # An eviction also makes this much room for the next results.
 _SPARE = 1 / 16
+# Unless a write lacks room, no fresh result expires for less than this part of the limit.
+_USEFUL_MIN = 1 / 256
 # The part of the share that the marks of expired results may have.
 _MARKS_MAX = 1 / 4
 # What a key with a deadline adds to the store beside its value, which is about all that a mark adds.
@@ -59,6 +62,8 @@ class Share:
         self._chords = chords
         self._marks = mark_key(results)
         self._bytes_until_check = 0
+        # Until then, a nearly full store causes no earlier check.
+        self._next_early_check = 0.0
         # Where lists begin, after their prefix. Each sample moves it.
         self._start = ""
         self._next_log = 0.0
@@ -67,6 +72,8 @@ class Share:
         self._bytes_until_check -= size + _KEY_BYTES
         if self._bytes_until_check < 0:
             self.trim()
+        elif self._is_nearly_full(size + _KEY_BYTES) and not self.trim():
+            self._next_early_check = steady_clock() + _FUTILE_SECONDS
 
     def trim(self, need: Need | None = None, refusal: Error | None = None) -> bool:
         """Returns whether it has evicted. After an error of the store, the next call does the rest."""
@@ -90,6 +97,15 @@ class Share:
             )
         return evicted > 0
 
+    def _is_nearly_full(self, written: int) -> bool:
+        """Between two regular checks, a few processes together could fill the rest of the store."""
+        if steady_clock() < self._next_early_check:
+            return False
+        try:
+            return not room_of(self._client).has(Need(BEGUN_WORK, written))
+        except Error:
+            return False
+
     def _evict(self, size: Size, need: Need | None) -> int:
         data, limit = size
         counts = {prefix: count_keys(self._client, prefix) for prefix in self._prefixes}
@@ -108,7 +124,13 @@ class Share:
             old = [record for record in self._oldest(counts) if not self._is_fresh(record)]
             if count := self._expire(old, results - max(share - limit * _SPARE, limit * _SHARE_MIN)):
                 return count
-        if need is None or not 0 <= need.lacks(size) < evictable:
+        if need is None:
+            # The application's writes cannot ask for room. They gain even if the store stays above that part.
+            need = Need(BEGUN_WORK, 0)
+            is_useful = evictable > limit * _USEFUL_MIN
+        else:
+            is_useful = evictable > need.lacks(size)
+        if need.lacks(size) < 0 or not is_useful:
             return 0
         excess = min(need.lacks(size) + limit * _SPARE, evictable)
         if sum(total for record, total in sample if self.mark_of(record) == PASSED_ON) >= excess:

@@ -1,6 +1,6 @@
 """The two rules by which accepted tasks end in a store that lacks room.
 
-- A next link or a callback gets the position of its parent in the queue. So large arguments do not accumulate.
+- Near the limit, a next link or a callback gets the position of its parent. So large arguments do not accumulate.
 - Each write of a task waits for a bounded time, and then raises `StoreFull`. The task fails, and does not run again.
 """
 
