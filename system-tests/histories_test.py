@@ -106,6 +106,7 @@ def check_equal_lists():
     print("equal lists: the cluster without an old node stops")
 
 
-check_equal_lists()
+if "0.6.0" in subprocess.check_output([PROGRAMS["o"], "--version"], text=True).split():
+    check_equal_lists()
 for layout in LAYOUTS:
     check(layout)

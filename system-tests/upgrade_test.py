@@ -52,9 +52,40 @@ def client(program, *words):
     return subprocess.run([program, "--endpoints", HTTP[0], *words], check=True, capture_output=True, text=True).stdout
 
 
+def machine():
+    return call(HTTP[0], "GET", "/status")["machine"]
+
+
 def is_upgraded():
-    machine = call(HTTP[0], "GET", "/status")["machine"]
-    return machine["version"] == machine["known"]
+    versions = machine()
+    return versions["version"] == versions["known"]
+
+
+def replace(number, program, load):
+    written = len(load.written)
+    wait("100 further writes", lambda: len(load.written) > written + 100)
+    stop(number)
+    start(program, number)
+    wait_until_ready()
+    load.report(f"node {number} runs {program}")
+
+
+def check_way_back(load):
+    """Without a new machine version, the old release opens each upgraded directory, and serves all of its writes."""
+    for number in range(3):
+        replace(number, OLD, load)
+    for number in range(3):
+        replace(number, NEW, load)
+
+
+def check_refusal(load):
+    """A new machine version has ended the way back. The old release must refuse the directory, and leave it usable."""
+    stop(0)
+    start(OLD, 0)
+    assert nodes[0].wait(90) != 0 and "newer" in (work / "0.log").read_text().splitlines()[-1], f"see {work}"
+    start(NEW, 0)
+    wait_until_ready()
+    load.report(f"{OLD} has refused the upgraded directory")
 
 
 (work / "secret").touch(0o600)
@@ -63,23 +94,16 @@ try:
     for number in range(3):
         start(OLD, number)
     wait_until_ready()
+    old_version = machine()["known"]
     load = Load(HTTP)
     # Until the last node has the new release, a node can return to the old one.
     for program, number in [(NEW, 0), (NEW, 1), (OLD, 0), (NEW, 0), (NEW, 2)]:
-        written = len(load.written)
-        wait("100 further writes", lambda written=written: len(load.written) > written + 100)
-        stop(number)
-        start(program, number)
-        wait_until_ready()
-        load.report(f"node {number} runs {program}")
+        replace(number, program, load)
     wait("the newest machine version", is_upgraded)
-    # The new version has ended the way back. The old release must refuse the directory, and leave it usable.
-    stop(0)
-    start(OLD, 0)
-    assert nodes[0].wait(90) != 0 and "newer" in (work / "0.log").read_text().splitlines()[-1], f"see {work}"
-    start(NEW, 0)
-    wait_until_ready()
-    load.report(f"{OLD} has refused the upgraded directory")
+    if machine()["version"] == old_version:
+        check_way_back(load)
+    else:
+        check_refusal(load)
     wait("equal states", lambda: "3 of 3 members were compared" in client(NEW, "health"))
     load.check()
     assert client(OLD, "get", "counter") == client(NEW, "get", "counter")

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::{Failure, shell};
 
-/// The commit of the last release, 0.9.0.
-const COMMIT: &str = "06d32254c9d261b718187a6cb42981b0bff70951";
+/// The commit of the last release, 0.10.0.
+const COMMIT: &str = "ed1a4fcac01bfcfa34246e45a9be01d87e944608";
 
 fn directory() -> PathBuf {
     shell::target().join("previous")
