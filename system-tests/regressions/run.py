@@ -11,8 +11,8 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-SCRIPTS = Path(__file__).resolve().with_name("test_scripts.py")
-CHECKOUT = SCRIPTS.parents[2]
+FOLDER = Path(__file__).resolve().parent
+CHECKOUT = FOLDER.parents[1]
 # These tests of `python/tests` need no interface that the last release lacks.
 PYTHON_TESTS = [
     "test_stamps.py::test_a_loop_that_computes_between_its_hits_keeps_its_lock_and_lets_timers_run",
@@ -25,6 +25,12 @@ PYTHON_TESTS = [
     "test_credentials.py::test_a_relative_directory_stays_the_same_after_a_change_of_the_working_directory",
     "test_django_cache.py::test_set_many_says_whether_it_has_written_a_part",
     "test_celery.py::test_a_worker_that_has_lost_its_lease_reconnects_and_later_stops_quietly",
+    "test_celery.py::test_a_worker_that_starts_on_a_full_disk_waits_without_reconnecting",
+    "test_celery.py::test_a_result_reaches_its_caller_although_the_search_for_dropped_ones_fails",
+    "test_celery_room.py::test_long_chains_hold_back_no_later_task_while_the_store_has_room",
+    "test_celery_room.py::test_a_link_is_not_as_old_as_its_parent_while_the_store_has_room",
+    "test_celery_room.py::test_chains_with_one_due_time_do_not_fill_the_store",
+    "test_celery_room.py::test_fresh_results_leave_room_for_the_writes_of_the_application",
 ]
 # The exit codes of pytest. Any other one means that it has not found or not imported the test.
 OUTCOMES = {0: "passed", 1: "failed"}
@@ -33,8 +39,13 @@ TESTS_AT_ONCE = 3
 
 
 def all_tests() -> list[str]:
-    scripts = re.findall(r"^def (test_\w+)", SCRIPTS.read_text(), re.MULTILINE)
-    return PYTHON_TESTS + [f"{SCRIPTS.name}::{name}" for name in scripts]
+    tests = list(PYTHON_TESTS)
+    for file in sorted(FOLDER.glob("test_*.py")):
+        names = re.findall(r"^(?:async )?def (test_\w+)", file.read_text(), re.MULTILINE)
+        if not names:
+            sys.exit(f"{file} has no function whose name begins with `test_`")
+        tests += [f"{file.name}::{name}" for name in names]
+    return tests
 
 
 def install_tools(folder: Path) -> Path:
@@ -53,7 +64,10 @@ def assemble(folder: Path, checkout: Path, program: Path) -> None:
     (folder / "bin").mkdir()
     (folder / "bin/concord").symlink_to(program.resolve(strict=True))
     shutil.copytree(CHECKOUT / "python/tests", folder / "tests", ignore=shutil.ignore_patterns("__pycache__"))
-    shutil.copy(SCRIPTS, folder / "tests")
+    for file in FOLDER.glob("*.py"):
+        if (folder / "tests" / file.name).exists():
+            sys.exit(f"{file} would replace a file of python/tests: give it another name")
+        shutil.copy(file, folder / "tests")
 
 
 def run_test(python: Path, folder: Path, test: str) -> str:

@@ -43,7 +43,7 @@ pub(super) const PARTS: &[Part] = &[
     part(
         "regressions",
         "system-tests/regressions/run.py OLD_CHECKOUT OLD NEW",
-        "python3 git tar",
+        "python3 git tar openssl cfssl",
     ),
     part(
         "celery-suites",

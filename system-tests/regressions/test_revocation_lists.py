@@ -1,0 +1,65 @@
+"""Revocation lists of cfssl, which writes the name of their issuer in its own way. Needs `openssl` and `cfssl`."""
+
+import base64
+import contextlib
+import http.client
+import ssl
+import subprocess
+
+import pytest
+from processes import PATIENCE, Node, wait_for
+
+NEW_KEY = ["-newkey", "rsa:2048", "-nodes", "-utf8", "-days", "2"]
+SERIALS = {"node": 1001, "valid": 1002, "revoked": 1003}
+
+
+def run(*words):
+    return subprocess.run(words, check=True, stdout=subprocess.PIPE, timeout=PATIENCE).stdout
+
+
+def create_certificates(issuer):
+    run("openssl", "req", "-x509", *NEW_KEY, "-subj", issuer, "-keyout", "ca.key", "-out", "ca.pem")
+    for name, serial in SERIALS.items():
+        signature = ["-CA", "ca.pem", "-CAkey", "ca.key", "-set_serial", str(serial)]
+        extensions = ["-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1"]
+        files = ["-keyout", f"{name}.key", "-out", f"{name}.pem"]
+        run("openssl", "req", "-x509", *NEW_KEY, "-subj", f"/CN={name}", *signature, *extensions, *files)
+
+
+def can_write(node, client):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations("ca.pem")
+    context.load_cert_chain(f"{client}.pem", f"{client}.key")
+    assert node.process.poll() is None
+    with contextlib.closing(http.client.HTTPSConnection(node.address, context=context, timeout=PATIENCE)) as connection:
+        try:
+            connection.request("POST", "/api/v1/kv/visits/increment")
+            return connection.getresponse().status == 200
+        except OSError:
+            return False
+
+
+@pytest.mark.parametrize(
+    "issuer",
+    [
+        pytest.param("/C=DE/O=Shop/CN=Shop CA/emailAddress=ops@shop.example", id="email"),
+        pytest.param("/DC=example/DC=shop/CN=Shop CA", id="domain"),
+        pytest.param("/CN=Shop CA/O=Shop", id="order"),
+        pytest.param("/O=Müller/CN=Shop CA/emailAddress=ops@shop.example", id="encoding"),
+    ],
+)
+def test_a_list_of_cfssl_revokes_its_certificate_and_no_other(tmp_path, monkeypatch, issuer):
+    monkeypatch.chdir(tmp_path)
+    create_certificates(issuer)
+    (tmp_path / "serials").write_text(f"{SERIALS['revoked']}\n")
+    (tmp_path / "list.der").write_bytes(base64.b64decode(run("cfssl", "gencrl", "serials", "ca.pem", "ca.key")))
+    settings = {
+        "CONCORD_HTTP_TLS_CERTIFICATE": "node.pem",
+        "CONCORD_HTTP_TLS_KEY": "node.key",
+        "CONCORD_HTTP_TLS_CLIENT_CA": "ca.pem",
+        "CONCORD_HTTP_TLS_REVOCATIONS": "list.der",
+    }
+    with Node(tmp_path / "data", **settings) as node:
+        wait_for(lambda: can_write(node, "valid"))
+        assert not can_write(node, "revoked")
+        assert can_write(node, "valid")
