@@ -60,6 +60,16 @@ def finish(command):
     assert command.returncode == 0, errors
 
 
+def test_a_backup_succeeds_beside_health(directory, tmp_path):
+    store_megabytes(directory, 20)
+    backup = tmp_path / "nightly.backup"
+    with running(*at(directory), "health") as health:
+        wait_for(lambda: (directory / "http.sock").exists() or health.poll() is not None)
+        concord(*at(directory), "backup", "create", "--to", backup)
+        health.communicate(timeout=PATIENCE)
+    concord("backup", "verify", backup)
+
+
 def test_a_backup_outlasts_the_command_that_has_started_its_server(directory, tmp_path):
     store_megabytes(directory, 20)
     folder = tmp_path / "backups"

@@ -48,9 +48,14 @@ def new_write_id(node):
     return {"x-concord-write-id": f"{succeed(node, 'GET', '/write-position')['position']}-{secrets.token_hex(16)}"}
 
 
+def body_for(name, **fields):
+    """Only a candidate has a value."""
+    return {**fields, "value": "candidate"} if name.startswith("/elections") else fields
+
+
 def is_taken(node, name):
     """Asks as another client would."""
-    answer = send(node, "POST", name, {"ttl": "10m", "value": "other"})
+    answer = send(node, "POST", name, body_for(name, ttl="10m"))
     assert answer.status in (200, 412), answer
     if answer.status == 200:
         succeed(node, "DELETE", f"{name}?lease={answer.content['lease']}")
@@ -74,11 +79,11 @@ def follower_and_others(cluster):
 @names
 def test_a_late_release_does_not_end_the_next_acquisition_with_its_lease(node, name):
     lease = grant(node)
-    first = succeed(node, "POST", name, {"lease": lease, "value": "first"})
+    first = succeed(node, "POST", name, body_for(name, lease=lease))
     release = f"{name}?lease={lease}&token={first['token']}"
     succeed(node, "DELETE", release)
     not_held = send(node, "DELETE", release)
-    second = succeed(node, "POST", name, {"lease": lease, "value": "second"})
+    second = succeed(node, "POST", name, body_for(name, lease=lease))
 
     late = send(node, "DELETE", release)
     assert is_taken(node, name)
@@ -111,7 +116,7 @@ def test_a_release_whose_token_is_no_number_changes_nothing(node):
 @pytest.mark.parametrize("wait", [{}, {"wait": "1s"}], ids=["at_once", "waiting"])
 def test_a_late_acquisition_with_a_key_does_not_follow_its_release(node, name, wait):
     lease = grant(node)
-    request = ("POST", name, {"lease": lease, "value": "first", **wait}, new_key())
+    request = ("POST", name, body_for(name, lease=lease, **wait), new_key())
     token = succeed(node, *request)["token"]
     assert succeed(node, *request)["token"] == token
     succeed(node, "DELETE", f"{name}?lease={lease}")

@@ -6,9 +6,11 @@ from test_scripts import attempt, concord
 
 @pytest.mark.parametrize("key", ["rechnung-müller-7", "請求書 7"], ids=["latin", "japanese"])
 def test_a_command_whose_key_has_letters_beyond_ascii_writes_once(node, remote, key):
-    for _ in range(2):
-        concord("--endpoints", node.url, "put", "--idempotency-key", key, "a", "1")
-    assert remote.record("a").version == 1
+    put = ["--endpoints", node.url, "put", "--idempotency-key", key, "a", "1"]
+    concord(*put)
+    first = remote.record("a")
+    concord(*put)
+    assert first is not None and remote.record("a") == first
 
 
 def test_a_key_with_a_line_break_is_refused(node, remote):
