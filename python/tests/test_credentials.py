@@ -145,9 +145,22 @@ def test_an_emptied_token_file_leaves_the_last_token_in_use(relay, tmp_path):
     assert [headers["authorization"] for headers in relay.writes] == ["Bearer old"]
 
 
-@pytest.mark.parametrize(
-    "content", [None, b"", b" \n", b"secret secret", b"secret\xff", b"secret" * 5000], ids=range(6)
-)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_a_token_file_is_read_as_the_command_line_reads_it(relay, tmp_path, encoding):
+    file = tmp_path / "token"
+    texts = ["abc\r\n", "\ufeffabc\r\n", '"abc"\n', "\ufeff' \"abc\"'", "\u200b\u201cabc\u201d\u00a0"]
+    for saved in [text if encoding == "utf-8" or text[0] < "\x80" else f"\ufeff{text}" for text in texts]:
+        file.write_bytes(saved.encode(encoding))
+        with concord_kv.connect(relay.url, token_file=file, timeout=PATIENCE) as db:
+            db.put("n", 1)
+    assert [headers["authorization"] for headers in relay.writes] == ["Bearer abc"] * len(texts)
+
+
+WRONG_TOKENS = [None, b"", b" \n", b'""', b"secret secret", b"secret\xff", b"secret" * 5000]
+WRONG_TOKENS += ["secret".encode("utf-16")[:-1], "secret".encode("utf-32")]
+
+
+@pytest.mark.parametrize("content", WRONG_TOKENS, ids=range(len(WRONG_TOKENS)))
 def test_a_wrong_token_file_fails_at_once_and_is_not_quoted(tmp_path, content):
     file = tmp_path / "token"
     if content is not None:

@@ -12,6 +12,10 @@ from .._values import text
 Path = str | os.PathLike[str]
 
 _TOKEN_BYTES_MAX = 16 << 10
+# Spaces, control characters, and characters without a width, such as a byte order mark.
+_BLANK = r"[\s\x00-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u202a-\u202e\u2060\u2066-\u2069\ufeff]"
+# The pairs of quotes, with those that word processors write.
+_QUOTES = ('""', "''", "\u201c\u201d", "\u2018\u2019")
 
 
 def _absolute(path: Path) -> str:
@@ -24,6 +28,25 @@ def check_token(token: str) -> str:
     token = text(token, "the token").strip()
     if not re.fullmatch(r"[!-~]+", token):
         raise ValueError("the token must be printable ASCII without spaces")
+    return token
+
+
+def _decoded(content: bytes) -> str:
+    """Reads UTF-8 or UTF-16, with or without a byte order mark, as the command line does."""
+    encoding = "utf-8"
+    if re.match(rb"\xff\xfe(?!\0\0)|([\x01-\x7f]\0){2}", content):
+        encoding = "utf-16-le"
+    elif re.match(rb"\xfe\xff|(\0[\x01-\x7f]){2}", content):
+        encoding = "utf-16-be"
+    return content.decode(encoding, errors="replace")
+
+
+def _cleaned(saved: str) -> str:
+    """Removes the blanks and quotes that other programs leave around a token, as the command line does."""
+    blanks = "".join(re.findall(_BLANK, saved))
+    token = saved.strip(blanks)
+    while len(token) > 1 and token[0] + token[-1] in _QUOTES and token[-1] not in token[1:-1]:
+        token = token[1:-1].strip(blanks)
     return token
 
 
@@ -50,7 +73,7 @@ class TokenFile:
             raise OpenError("open_failed", f"cannot read the token file {self._path}: {error.strerror}") from error
         if len(content) <= _TOKEN_BYTES_MAX:
             try:
-                return check_token(content.decode("utf-8-sig", errors="replace"))
+                return check_token(_cleaned(_decoded(content)))
             except ValueError:
                 pass
         raise OpenError("open_failed", f"the token file {self._path} must contain one token and nothing else")
