@@ -22,10 +22,10 @@ def listed(db, service="web"):
     return [(it.instance, it.value) for it in db.registry().instances(service)]
 
 
-def expire(relay, remote):
+def expire(relay, remote, service="web"):
     """Cuts the relayed handle off until its instance has expired."""
     relay.intercept = lambda *_: (503, b"<html>")
-    wait_for(lambda: listed(remote) == [])
+    wait_for(lambda: listed(remote, service) == [])
 
 
 def reconnect(relay):
@@ -102,18 +102,106 @@ def test_an_expired_instance_does_not_replace_its_successor(relayed, relay, remo
         assert registration.ended(PATIENCE) and listed(remote) == [("a", "new")]
 
 
+def back_up(node, tmp_path):
+    subprocess.run(["concord", "--endpoints", node.url, "backup", "create", "--to", tmp_path / "backup"], check=True)
+
+
+def restore(node, tmp_path):
+    node.kill()
+    shutil.rmtree(tmp_path / "node")
+    subprocess.run(["concord", "backup", "restore", tmp_path / "backup", "--data-dir", tmp_path / "node"], check=True)
+    node.start()
+
+
 def test_an_instance_and_its_observer_continue_in_a_store_from_an_older_backup(remote, node, tmp_path):
-    backup = tmp_path / "old.backup"
     remote.put("before", 1)
-    subprocess.run(["concord", "--endpoints", node.url, "backup", "create", "--to", backup], check=True)
+    back_up(node, tmp_path)
     with remote.registry(ttl=TTL).register("web", "a", 1), remote.registry().watch("web") as lists:
         (before,) = next(lists)
-        node.kill()
-        shutil.rmtree(tmp_path / "node")
-        subprocess.run(["concord", "backup", "restore", backup, "--data-dir", tmp_path / "node"], check=True)
-        node.start()
+        restore(node, tmp_path)
         (after,) = background(next, filter(None, lists)).result(PATIENCE)
         assert after.token > before.token
+
+
+def test_a_registration_does_not_take_its_earlier_lease_in_a_backup_for_a_replacement(
+    relayed, relay, remote, node, tmp_path
+):
+    def is_settled():
+        leases = [it.lease for it in remote.registry().instances("web")]
+        return registration.ended(0) or (leases == [registration.lease] and registration.lease != second)
+
+    with relayed.registry(ttl=TTL).register("web", "a", "first") as registration:
+        back_up(node, tmp_path)
+        expire(relay, remote)
+        reconnect(relay)
+        second = wait_for(lambda: registration.lease)
+        registration.update("last")
+        restore(node, tmp_path)
+        wait_for(is_settled)
+        registration.check()
+        assert listed(remote) == [("a", "last")]
+
+
+def test_an_observer_continues_in_an_empty_store(remote, node, tmp_path):
+    for number in range(20):
+        remote.put("n", number)
+    node.call("PUT", "/services/web/instances/a", {"value": 1, "ttl": PATIENCE})
+    with remote.registry().watch("web") as lists:
+        assert len(next(lists)) == 1
+        node.kill()
+        shutil.rmtree(tmp_path / "node")
+        node.start()
+        assert background(next, lists).result(PATIENCE) == []
+        node.call("PUT", "/services/web/instances/b", {"value": 1, "ttl": PATIENCE})
+        assert [it.instance for it in background(next, lists).result(PATIENCE)] == ["b"]
+
+
+def test_an_expired_instance_returns_when_its_quota_has_room_again(relayed, relay, remote, node, caplog):
+    subprocess.run(["concord", "--endpoints", node.url, "tenant", "create", "shop", "--max-keys", "1"], check=True)
+    with relayed.registry(ttl=TTL).register("shop#web", "a", 1) as registration:
+        expire(relay, remote, "shop#web")
+        remote.put("shop:filler", 1)
+        reconnect(relay)
+        wait_for(lambda: "quota_exceeded" in caplog.text)
+        # The refusal outlasts the new lease too.
+        assert not registration.ended(TTL * 1.5)
+        remote.delete("shop:filler")
+        wait_for(lambda: registration.token)
+        assert listed(remote, "shop#web") == [("a", 1)]
+    assert caplog.text.count("quota_exceeded") == 1
+
+
+@pytest.mark.parametrize("step", ["/keep_alive", "/kv/bulk/get", "/leases", "/txn"])
+def test_each_step_of_a_registration_outlasts_a_refusal_that_can_pass(relayed, relay, remote, step):
+    refused = []
+
+    def refuse(path, _):
+        if path.endswith(step):
+            refused.append(path)
+            return rejection(507, "quota_exceeded")
+
+    with relayed.registry(ttl=TTL).register("web", "a", 1) as registration:
+        expire(relay, remote)
+        relay.intercept = refuse
+        wait_for(lambda: len(refused) > 3 or registration.ended(0))
+        assert not registration.ended(0)
+        reconnect(relay)
+        wait_for(lambda: listed(remote) == [("a", 1)])
+
+
+@pytest.mark.parametrize(("status", "code"), [(401, "unauthorized"), (403, "forbidden")])
+def test_a_refused_token_ends_an_expired_registration(relayed, relay, remote, status, code):
+    registration = relayed.registry(ttl=2).register("web", "a", 1)
+    expire(relay, remote)
+    relay.intercept = lambda path, _: rejection(status, code) if path.endswith("/txn") else None
+    assert registration.ended(PATIENCE)
+    with pytest.raises(concord_kv.Error, match=code):
+        registration.check()
+
+
+def test_register_fails_in_an_outage(dead_address):
+    with concord_kv.connect(dead_address, timeout=0.2) as db, pytest.raises(concord_kv.Unavailable):
+        db.registry().register("web", "a", 1)
 
 
 def test_a_refused_registration_changes_nothing(remote, node):

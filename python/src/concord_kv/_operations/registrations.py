@@ -1,13 +1,16 @@
 """Keeps an instance of a service registered.
 
 An instance whose lease has expired is registered again. One that another client has removed or replaced is not.
+A registration excludes no one, so unlike a lock it outlasts a refusal that can pass, such as a spent quota.
 """
 
+from collections import deque
+from collections.abc import Callable
 from functools import partial
 from urllib.parse import urlencode
 
 from .._client import HURRIED_SECONDS, Client
-from .._drivers import Flag
+from .._drivers import Flag, Operation, T
 from .._errors import Compacted, Error, Lost, NotFound, Unavailable
 from .._log import log
 from .._times import Duration, encode_duration, steady_clock
@@ -16,9 +19,26 @@ from .._transport.scope import Scope
 from .._values import Fields, encode_value
 from . import services
 from .leases import Lease
-from .outages import Outage, is_outage, last_failure
+from .outages import Outage, last_failure
 
 _WAIT_SECONDS_MAX = 3600
+# How many of its own leases a registration recognizes in a store from a backup.
+_OWN_LEASES_MAX = 1024
+
+
+def _ends_registration(error: Error) -> bool:
+    return isinstance(error, Lost) or last_failure(error).code in ("unauthorized", "forbidden", "closed")
+
+
+async def _keep_trying(run: Callable[[], Operation[T]], outage: Outage) -> T:
+    """Repeats a step until it succeeds, or fails with an error that ends the registration."""
+    while True:
+        try:
+            return await run()
+        except Error as error:
+            if _ends_registration(error):
+                raise
+            await outage.pause(error)
 
 
 class _Entry(Lease):
@@ -59,6 +79,8 @@ class Registrar:
         # It is over once the registration has ended for good.
         self._scope = Scope(client.driver)
         self._entry: _Entry | None = None
+        # The leases under which this registration has had the key.
+        self._own_leases: deque[int] = deque(maxlen=_OWN_LEASES_MAX)
         self._has_started = False
         self._reason: Error | None = None
         self._waiters: set[Flag] = set()
@@ -146,12 +168,15 @@ class Registrar:
     async def _keep(self, entry: _Entry) -> None:
         try:
             while True:
+                self._own_leases.append(entry.lease_id)
                 await self._renew_until_end(entry)
                 outage = Outage(self._scope.pause, f"the registration of {self.name}")
-                if not await outage.outlast(partial(self._has_expired, entry), lambda: True):
+                if not await _keep_trying(partial(self._has_expired, entry), outage):
                     raise self._removed()
                 log.warning("%s has expired, so it is registered again", self.name)
+                outage.end()
                 entry = await self._restore(outage)
+                outage.end()
         except Error as error:
             if not self._scope.is_over() and error.code != "closed":
                 log.warning("the registration of %s has ended: %s", self.name, error)
@@ -172,11 +197,11 @@ class Registrar:
             error = await entry.try_renewal()
             if error is None:
                 outage.end()
-            elif is_outage(error) or entry.is_alive():
-                # A rejected token can still be replaced in time.
-                await outage.pause(error)
-            else:
+            elif _ends_registration(error) and not entry.is_alive():
+                # Until then, a rejected token can still be replaced.
                 raise error
+            else:
+                await outage.pause(error)
 
     async def _has_expired(self, entry: _Entry) -> bool:
         """Asks the history why the entry has ended. A revoked lease counts as a removal."""
@@ -216,27 +241,38 @@ class Registrar:
             if self._entry:
                 # It has expired already.
                 self._entry.end()
-            entry = await outage.outlast(self._grant, lambda: True)
-            try:
-                entry.accept(await outage.outlast(partial(self._put_if_absent, entry), lambda: True))
-            except Error as error:
-                if last_failure(error).code != "lease_not_found":
-                    raise
-                await outage.pause(error)
-            else:
+            entry = await _keep_trying(self._grant, outage)
+            # All attempts have one lease until it expires, so a retry recognizes the key of an earlier attempt.
+            token = await _keep_trying(partial(self._put_unless_replaced, entry), outage)
+            if token is not None:
+                entry.accept(token)
                 return entry
+            await outage.pause(NotFound("lease_not_found", "the new lease has expired before its key was written"))
 
-    async def _put_if_absent(self, entry: _Entry) -> int:
-        """Returns the token. It needs no write id, because a repetition finds the key with its own lease."""
-        body = {
-            "compare": [{"key": self._key, "exists": False}],
-            "success": [self._put_step(entry, self._value)],
-            "failure": [{"get": {"key": self._key}}],
-        }
-        answer = await self._client.send(Request("POST", "/txn", body), self._scope)
-        if answer["succeeded"]:
-            return int(answer["revision"])
-        (found,) = answer["results"][0]["get"]["records"]
-        if found.get("lease") != entry.lease_id:
-            raise self._removed()
-        return int(found["create_revision"])
+    async def _put_unless_replaced(self, entry: _Entry) -> int | None:
+        """Returns the token, or `None` if the lease has expired.
+
+        It needs no write id, because a repetition finds the key with its own lease.
+        """
+        condition: Fields = {"exists": False}
+        while True:
+            body = {
+                "compare": [{"key": self._key, **condition}],
+                "success": [self._put_step(entry, self._value), {"get": {"key": self._key}}],
+                "failure": [{"get": {"key": self._key}}],
+            }
+            try:
+                answer = await self._client.send(Request("POST", "/txn", body), self._scope)
+            except NotFound:
+                return None
+            records = answer["results"][-1]["get"]["records"]
+            if not records:
+                condition = {"exists": False}
+                continue
+            lease = records[0].get("lease")
+            if lease == entry.lease_id:
+                return int(records[0]["create_revision"])
+            if lease not in self._own_leases:
+                raise self._removed()
+            # A store from a backup has the key under an earlier lease of this process, which is no replacement.
+            condition = {"lease": lease}

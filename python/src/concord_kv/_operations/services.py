@@ -3,7 +3,7 @@
 from urllib.parse import urlencode
 
 from .._client import Client
-from .._errors import Compacted, Error, Unavailable
+from .._errors import Error, Unavailable
 from .._names import name_segment
 from .._results import Instance, Listing
 from .._times import steady_clock
@@ -109,5 +109,8 @@ class Observer:
         try:
             page = await watches.read_page(self._client, self._query, watches.POLL_SECONDS, self._scope, self._level)
             self._is_outdated = bool(page.events)
-        except Compacted:
+        except Error as error:
+            # The history does not continue the position after compaction or a restore, or in another cluster.
+            if error.code not in ("compacted", "future_revision"):
+                raise
             self._is_outdated = True
