@@ -41,10 +41,10 @@ def free_port():
         return free.getsockname()[1]
 
 
-def get(url):
+def get(url, timeout=5):
     """Returns the status and the text of an answer."""
     try:
-        with urllib.request.urlopen(url, timeout=5) as answer:
+        with urllib.request.urlopen(url, timeout=timeout) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, ""
@@ -238,4 +238,5 @@ def main():
     shutil.rmtree(site.work)
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -66,6 +66,11 @@ pub(super) const PARTS: &[Part] = &[
         "python3 prometheus nginx curl jq",
     ),
     part(
+        "registration",
+        "system-tests/registration_test.py NEW",
+        "python3 nginx curl",
+    ),
+    part(
         "generated-python",
         "system-tests/clients/generated/run NEW python",
         "python3",
