@@ -142,6 +142,24 @@ def test_a_registration_does_not_take_its_earlier_lease_in_a_backup_for_a_replac
         assert listed(remote) == [("a", "last")]
 
 
+def test_a_registration_outlasts_its_predecessor_in_a_backup(remote, node, tmp_path):
+    with remote.registry(ttl=TTL).register("web", "a", "old"):
+        back_up(node, tmp_path)
+    with remote.registry(ttl=TTL).register("web", "a", "new") as registration:
+        restore(node, tmp_path)
+        wait_for(lambda: registration.ended(0) or listed(remote) == [("a", "new")])
+        assert not registration.ended(0)
+
+
+def test_a_successor_ends_a_registration_although_the_history_is_lost(relayed, relay, remote, node):
+    registration = relayed.registry(ttl=2).register("web", "a", "old")
+    expire(relay, remote)
+    with remote.registry(ttl=PATIENCE).register("web", "a", "new"):
+        node.call("POST", "/cluster/compact", {"revision": remote.put("later", 1)})
+        reconnect(relay)
+        assert registration.ended(PATIENCE) and listed(remote) == [("a", "new")]
+
+
 def test_an_observer_continues_in_an_empty_store(remote, node, tmp_path):
     for number in range(20):
         remote.put("n", number)

@@ -24,6 +24,9 @@ from .outages import Outage, last_failure
 _WAIT_SECONDS_MAX = 3600
 # How many of its own leases a registration recognizes in a store from a backup.
 _OWN_LEASES_MAX = 1024
+# Without history, the key of another process counts as a replacement once it has lasted for this many TTLs.
+_PREDECESSOR_TTLS = 2
+_PREDECESSOR_POLL_SECONDS = 0.5
 
 
 def _ends_registration(error: Error) -> bool:
@@ -215,12 +218,25 @@ class Registrar:
         try:
             await self._client.send(Request("GET", entry.path), self._scope)
         except NotFound:
+            await self._wait_for_predecessor(entry.ttl)
             return True
         return False
 
+    async def _wait_for_predecessor(self, ttl: float) -> None:
+        """A backup can have the key of an earlier process. Unlike that of a successor, it is not renewed."""
+        deadline = steady_clock() + ttl * _PREDECESSOR_TTLS
+        while steady_clock() < deadline:
+            found = (await self._read_key())["results"][self._key]
+            if found is None or found.get("lease") in self._own_leases:
+                return
+            await self._scope.pause(_PREDECESSOR_POLL_SECONDS)
+
+    def _read_key(self) -> Operation[Fields]:
+        return self._client.send(Request("POST", "/kv/bulk/get", {"keys": [self._key]}), self._scope)
+
     async def _find_end(self, entry: _Entry) -> str | None:
         """Returns the kind of the first change that has taken the key from this lease."""
-        present = await self._client.send(Request("POST", "/kv/bulk/get", {"keys": [self._key]}), self._scope)
+        present = await self._read_key()
         found = present["results"][self._key]
         if found is not None and found.get("lease") == entry.lease_id:
             raise Unavailable("timeout", "its lease has ended, but the store still has its key")
