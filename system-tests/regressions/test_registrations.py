@@ -15,7 +15,7 @@ import subprocess
 import sys
 import urllib.request
 
-import psutil
+import concord_kv
 import pytest
 from processes import PATIENCE, Node, background, frozen, is_running, kill_group, reserved_address, wait_for
 
@@ -219,33 +219,30 @@ def test_a_registered_command_continues_on_a_copy_of_the_store_from_before_it(no
 
 
 class PeerRelay(socketserver.ThreadingTCPServer):
-    """Carries the connections of peers to one node. It drops those from and to the processes in `cut_off`."""
+    """Carries the connections of peers to one node. After `cut`, it drops all their data."""
 
     daemon_threads = True
 
-    def __init__(self, target, cut_off):
+    def __init__(self, target):
         super().__init__(("127.0.0.1", 0), None)
         self.address = f"127.0.0.1:{self.server_address[1]}"
-        self.target = ("127.0.0.1", int(target.rpartition(":")[2]))
-        self.cut_off = cut_off
+        self._target = ("127.0.0.1", int(target.rpartition(":")[2]))
+        self._is_cut = False
         background(self.serve_forever, 0.02)
 
-    def is_cut(self, source):
-        for process in self.cut_off:
-            addresses = [connection.laddr for connection in process.net_connections("tcp")]
-            if source in addresses or self.target in addresses:
-                return True
-        return False
+    def cut(self):
+        self._is_cut = True
 
     def finish_request(self, request, client_address):
-        with contextlib.suppress(OSError, psutil.Error), socket.create_connection(self.target) as node:
+        with contextlib.suppress(OSError), socket.create_connection(self._target) as node:
             other = {request: node, node: request}
             while True:
                 sender = select.select(other, [], [])[0][0]
                 data = sender.recv(1 << 16)
-                if not data or self.is_cut(client_address):
+                if not data:
                     return
-                other[sender].sendall(data)
+                if not self._is_cut:
+                    other[sender].sendall(data)
 
     def __exit__(self, *details):
         self.shutdown()
@@ -254,32 +251,39 @@ class PeerRelay(socketserver.ThreadingTCPServer):
 
 @pytest.fixture
 def divisible(tmp_path):
-    """Three nodes, and a function that cuts the first one off from the others, but not from its clients."""
-    cut_off = []
+    """Three nodes, and a function after which the others cannot reach the first one. Its clients still can."""
     secret = secrets.token_hex()
     with contextlib.ExitStack() as stack:
         peers = [stack.enter_context(reserved_address()) for _ in range(3)]
-        relays = [stack.enter_context(PeerRelay(peer, cut_off)).address for peer in peers]
+        relays = [stack.enter_context(PeerRelay(peer)) for peer in peers]
+        seeds = ",".join(relay.address for relay in relays)
         nodes = []
         for number, (peer, relay) in enumerate(zip(peers, relays, strict=True)):
-            variables = {"CONCORD_PEERS_SECRET": secret, "CONCORD_PEERS_ADVERTISE": relay}
-            node = Node(tmp_path / str(number), "--peer", peer, "--seeds", ",".join(relays), **variables)
+            variables = {"CONCORD_PEERS_SECRET": secret, "CONCORD_PEERS_ADVERTISE": relay.address}
+            node = Node(tmp_path / str(number), "--peer", peer, "--seeds", seeds, **variables)
             nodes.append(stack.enter_context(node))
         wait_for(lambda: all(node.is_ready() for node in nodes))
-        yield nodes, lambda: cut_off.append(psutil.Process(nodes[0].process.pid))
+
+        def cut():
+            # A leader needs no connections from the others, so they must elect another one meanwhile.
+            with frozen(nodes[0].process.pid):
+                relays[0].cut()
+                wait_for(lambda: any(node.call("GET", "/status")["role"] == "leader" for node in nodes[1:]))
+
+        yield nodes, cut
 
 
 def check_that_it_leaves_a_cut_off_node(divisible, start, observer):
     nodes, cut = divisible
-    others = ",".join(node.url for node in nodes[1:])
-    register = ["--endpoints", others, "--timeout", "60s", "registry", "register", "web", "--ttl", "10m"]
-    start(*register, "a", "before").line()
-    watch = start("--endpoints", f"{nodes[0].url},{others}", *observer.split(), "--output", "json")
-    wait_for(lambda: "before" in watch.line())
-    cut()
-    wait_for(lambda: not nodes[0].is_ready())
-    start(*register, "b", "afterwards")
-    wait_for(lambda: "afterwards" in watch.line())
+    others = [node.url for node in nodes[1:]]
+    with concord_kv.connect(others, timeout=PATIENCE) as db:
+        registration = db.registry(ttl=PATIENCE).register("web", "a", "before")
+        watch = start("--endpoints", ",".join([nodes[0].url, *others]), *observer.split(), "--output", "json")
+        watch.wait_for(lambda: "before" in watch.line())
+        cut()
+        wait_for(lambda: not nodes[0].is_ready())
+        registration.update("afterwards")
+        watch.wait_for(lambda: "afterwards" in watch.line())
 
 
 def test_an_eventual_observer_leaves_a_cut_off_node(divisible, start):
