@@ -1,7 +1,7 @@
 """Measures the registry beside Consul: `python benches/python/discovery.py PROGRAM [--only PART]`.
 
-It needs Linux, and `consul` and `wrk` on the PATH. The part `fleet` needs neither program. A wrong answer or a lost
-instance ends the run with an error.
+It needs Linux, and `consul` and `wrk` on the PATH. The parts `fleet` and `checks` need neither program. A wrong answer
+or a lost instance ends the run with an error.
 """
 
 import argparse
@@ -19,6 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import discovery_checks
 import discovery_fleet
 from cluster_life import LIMIT_S, cluster, free_ports, wait
 from discovery_fleet import ADDRESS, processor_seconds
@@ -241,7 +242,11 @@ def fleet(options: argparse.Namespace) -> None:
     discovery_fleet.run(options.program, options.instances, options.observers)
 
 
-PARTS = {"burst": burst, "rates": rates, "fleet": fleet}
+def checks(options: argparse.Namespace) -> None:
+    discovery_checks.run(options.program)
+
+
+PARTS = {"burst": burst, "rates": rates, "fleet": fleet, "checks": checks}
 
 
 def main() -> None:
