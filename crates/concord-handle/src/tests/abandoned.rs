@@ -135,3 +135,29 @@ async fn abandoned_leases_keep_no_dropped_handle_alive() {
     };
     timeout(PATIENCE, ended).await.expect("the node still runs");
 }
+
+#[test]
+fn a_double_barrier_outlasts_the_runtime_of_an_abandoned_attempt() {
+    let runtime = || {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
+    };
+    let config = Config::temporary().request_timeout(PATIENCE).own_thread();
+    let db = runtime().block_on(Concord::open(config)).unwrap();
+    let barrier = db.double_barrier("e", 2).ttl(HOUR);
+    runtime().block_on(async {
+        let mut arrivals = db.watch().prefix("").await.unwrap();
+        tokio::select! {
+            biased;
+            _ = barrier.enter() => panic!("one client has passed"),
+            _ = arrivals.next() => {}
+        }
+    });
+    runtime().block_on(async {
+        let (_one, _other) = tokio::try_join!(barrier.enter(), barrier.enter()).unwrap();
+        assert_eq!(barrier.line().await.unwrap().len(), 2);
+        db.shutdown().await.unwrap();
+    });
+}

@@ -83,10 +83,19 @@ impl Concord {
     pub(crate) async fn wait_for_abandoned(&self, queue: &str) -> Result<(), Error> {
         let abandoned = &self.background().abandoned;
         let is_in_queue = |lease: &Lease| lease.queue.as_deref() == Some(queue);
+        let must_wait = || {
+            let mut state = abandoned.state.lock();
+            let must_wait = state.leases.values().any(is_in_queue);
+            if must_wait {
+                // The runtime in which the lease was abandoned may have ended.
+                state.ensure_task(self);
+            }
+            must_wait
+        };
         let revoked = async {
             loop {
                 let answered = abandoned.answered.notified();
-                if !abandoned.state.lock().leases.values().any(is_in_queue) {
+                if !must_wait() {
                     return;
                 }
                 answered.await;
@@ -143,15 +152,19 @@ impl Drop for FirstAttempt {
     fn drop(&mut self) {
         let Self(concord, id) = self;
         let mut state = concord.background().abandoned.state.lock();
-        let Some(lease) = state.leases.get_mut(id) else {
-            return;
-        };
-        lease.has_failed = true;
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else {
-            return;
-        };
-        if state.task.as_ref().is_none_or(JoinHandle::is_finished) {
-            state.task = Some(runtime.spawn(keep_retrying(WeakConcord::of(concord))));
+        if let Some(lease) = state.leases.get_mut(id) {
+            lease.has_failed = true;
+            state.ensure_task(concord);
+        }
+    }
+}
+
+impl State {
+    fn ensure_task(&mut self, concord: &Concord) {
+        if self.task.as_ref().is_none_or(JoinHandle::is_finished)
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            self.task = Some(runtime.spawn(keep_retrying(WeakConcord::of(concord))));
         }
     }
 }

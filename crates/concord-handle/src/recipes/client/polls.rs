@@ -14,11 +14,12 @@ use std::time::Duration;
 use concord_core::ids::{LeaseId, Revision};
 use tokio::time::Instant;
 
-use super::Held;
 use super::acquire::Outcome;
+use super::{Held, send};
 use crate::concord::new_lease::{derived_lease_id, digest_of};
 use crate::error::{Error, ErrorKind};
 use crate::recipes::claim::Application;
+use crate::txn::{Transaction, key};
 
 /// The number of series whose position a node keeps. For any other one, it follows the replies from the beginning.
 const POSITIONS_MAX: usize = 4_096;
@@ -87,7 +88,8 @@ impl<'a> Polls<'a> {
         let deadline = Instant::now() + application.concord.request_timeout();
         let mut number = self.position();
         loop {
-            match application.attempt(self.wait, Some(&self.poll(number))).await? {
+            let poll = self.poll(number);
+            match application.attempt(self.wait, Some(&poll)).await? {
                 Outcome::Acquired(held) => return Ok(held),
                 Outcome::Taken => {
                     self.advance_to(number);
@@ -97,11 +99,11 @@ impl<'a> Polls<'a> {
                         return Err(application.held_by(line.holders.first()));
                     }
                 }
-                // No read shows whether the quota is still spent, so the next poll gets the next key.
+                // No read shows whether the quota is still spent. So a refusal counts once, and the next poll gets the next key.
                 Outcome::OverQuota(error) => {
+                    let is_new = self.report_once(&poll).await?;
                     self.advance_to(number + 1);
-                    let line = application.line().await?;
-                    if line.holders.iter().all(|holder| holder.lease != self.lease) {
+                    if is_new {
                         return Err(error);
                     }
                 }
@@ -113,6 +115,21 @@ impl<'a> Polls<'a> {
                 return Err(Error::new(ErrorKind::Timeout, message));
             }
             number += 1;
+        }
+    }
+
+    /// Returns whether this is the first request that reports the refusal of this poll, at any node.
+    ///
+    /// The transaction changes nothing, and is different each time. So the store reports a second one as a conflict.
+    async fn report_once(&self, poll: &Poll) -> Result<bool, Error> {
+        let concord = &self.application.concord;
+        let own = self.application.place.clone()?.key("", self.lease);
+        let random = Revision::new(u64::from_be_bytes(concord.random()?) >> 1);
+        let txn = Transaction::new().when(key(&own).create_revision().is(random));
+        match send(concord, txn, Some(&digest_of(&[b"report", &poll.entry_key]))).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::IdempotencyConflict => Ok(false),
+            Err(error) => Err(error),
         }
     }
 

@@ -89,8 +89,13 @@ impl<'a> Attempts<'a> {
                 _ if tx.must_repeat() => None,
                 // The revisions of another cluster mean other data.
                 _ if self.concord.cluster_changes() != cluster => None,
+                // A table of another store may be the cause. The error cannot be kept across a wait: it need not be `Send`.
+                Err(_) if tx.seems_to_mix_stores() => None,
                 result => Some(result?),
             };
+            if tx.seems_to_mix_stores() {
+                tx.check_other_handles().await?;
+            }
             if let Some(value) = value
                 && let Some(revision) = self.commit(&tx).await?
             {

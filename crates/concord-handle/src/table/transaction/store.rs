@@ -35,6 +35,14 @@ impl Tx {
         Ok(())
     }
 
+    /// Returns whether the transaction has used a handle that another cluster has answered last.
+    pub(super) fn seems_to_mix_stores(&self) -> bool {
+        let unchecked = self.unchecked.lock();
+        unchecked
+            .iter()
+            .any(|other| self.is_same_cluster(other) == Some(false))
+    }
+
     /// Asks for the clusters that were not known, or that seemed to differ.
     pub(super) async fn check_other_handles(&self) -> Result<(), Error> {
         let unchecked = std::mem::take(&mut *self.unchecked.lock());

@@ -156,9 +156,9 @@ async fn polls_with_one_idempotency_key_get_the_lock_once_at_any_node() {
     cluster.stop().await;
 }
 
-#[tokio::test]
-async fn a_spent_quota_does_not_answer_a_later_poll_with_the_same_key() {
-    let cluster = Cluster::start_with_auth(1).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_spent_quota_answers_no_later_poll_with_the_same_key_at_any_node() {
+    let cluster = Cluster::start_with_auth(3).await;
     let url = &cluster.url(0);
     root(url, "POST", "/tenants", r#"{"id":"acme","max_keys":1}"#).await;
     let issued = root(url, "POST", "/tokens", r#"{"roles":["tenant_acme"]}"#).await;
@@ -166,12 +166,23 @@ async fn a_spent_quota_does_not_answer_a_later_poll_with_the_same_key() {
     let lease = data(&ask(url, token, "POST", "/leases", r#"{"ttl":"5m"}"#).await)["id"].take();
     data(&ask(url, token, "PUT", "/kv/acme:full", r#"{"value":1}"#).await);
     let headers = format!("authorization: Bearer {token}\r\nidempotency-key: one");
-    let poll = async || request(url, "POST locks/acme%23x", &headers, &json!({"lease": lease})).await;
+    let poll = async |place| {
+        request(
+            &cluster.url(place),
+            "POST locks/acme%23x",
+            &headers,
+            &json!({"lease": lease}),
+        )
+        .await
+    };
     for _ in 0..3 {
-        assert_eq!(poll().await.code(), "quota_exceeded");
+        assert_eq!(poll(0).await.code(), "quota_exceeded");
     }
     root(url, "DELETE", "/kv/acme:full", "").await;
-    data(&poll().await);
+    let held = data(&poll(1).await);
+    for place in [2, 0] {
+        assert_eq!(data(&poll(place).await)["token"], held["token"]);
+    }
     cluster.stop().await;
 }
 

@@ -145,6 +145,11 @@ async fn a_transaction_takes_the_table_of_a_handle_that_remembers_the_former_clu
     .await;
     assert!(write().await.unwrap_err().message().contains("another store"));
     assert!(!new.node(0).exists("n:a").await.unwrap().data);
+    let read = db.transaction(async |tx| {
+        let row = tx.get(&table, "a").await?;
+        Ok::<_, Box<dyn std::error::Error>>(row.ok_or("no such row")?)
+    });
+    assert!(read.await.unwrap_err().to_string().contains("another store"));
 
     idle_balancer.switch_to(new.node(0).http_address().unwrap());
     write().await.unwrap();
