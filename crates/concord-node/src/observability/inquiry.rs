@@ -10,7 +10,6 @@
 pub mod audit;
 mod clock;
 mod comparison;
-mod disks;
 pub mod health;
 #[cfg(test)]
 mod tests;
@@ -27,6 +26,7 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 
 use crate::lifecycle::local::LocalNode;
+use crate::requests::disks::questions as disks;
 
 /// The maximum number of items in all lists of a question or an answer.
 const ITEMS_MAX: usize = 16_384;
@@ -35,7 +35,7 @@ const UNKNOWN_QUESTION: &str = "it does not know this question";
 
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is one for each member")]
-enum Question {
+pub(crate) enum Question {
     Vitals,
     AuditLines(audit::Wanted),
     StartComparison,
@@ -98,7 +98,7 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
 }
 
 /// Asks a member, which may be this node.
-async fn ask<T: Wire>(
+pub(crate) async fn ask<T: Wire>(
     node: &LocalNode,
     member: &MemberStatus,
     question: &Question,
@@ -113,7 +113,7 @@ async fn ask<T: Wire>(
 }
 
 /// Asks each member its question, all at the same time.
-async fn ask_each<T: Wire>(
+pub(crate) async fn ask_each<T: Wire>(
     node: &LocalNode,
     questions: &[(MemberStatus, Question)],
     timeout: Duration,

@@ -7,9 +7,10 @@
 //!                                                the leader compacts
 //! ```
 //!
-//! Not here: when a disk is full, and how its files shrink (`concord-raft`). `observability/inquiry/disks.rs` carries the
-//! questions to the leader.
+//! Not here: when a disk is full, and how its files shrink (`concord-raft`). `questions.rs` asks the leader to compact, and
+//! decides when a member deletes its files.
 
+pub(crate) mod questions;
 mod reserve;
 mod shortage;
 

@@ -44,7 +44,7 @@ type At = (u64, u64);
 
 /// The question for one page of a member's log.
 #[derive(Clone, Debug)]
-pub(super) struct Wanted {
+pub(crate) struct Wanted {
     from: Option<u64>,
     upto: Option<u64>,
     principal: Option<String>,

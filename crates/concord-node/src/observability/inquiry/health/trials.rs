@@ -29,7 +29,7 @@ pub(super) const ALWAYS: (Duration, Duration) = (Duration::ZERO, TRIALS_TIMEOUT)
 
 /// Why the cluster is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::observability::inquiry) enum Occasion {
+pub(crate) enum Occasion {
     /// A caller has asked.
     Request,
     /// The regular check for metrics and the log. It appends no entry, and repeats a passed trial of a bucket only

@@ -9,10 +9,10 @@ use concord_raft::tasks::spawn_alone;
 use futures::FutureExt as _;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Question, ask, ask_each};
+use super::Disks;
 use crate::lifecycle::local::{LocalNode, WeakNode};
 use crate::limits::REQUEST_TIMEOUT;
-use crate::requests::disks::Disks;
+use crate::observability::inquiry::{Question, ask, ask_each};
 
 /// The pause between two demands for a compaction.
 const DEMAND_PAUSE: Duration = Duration::from_millis(50);
@@ -23,7 +23,7 @@ const RETURN_PAUSE: Duration = Duration::from_secs(90);
 
 /// A member that cannot free its disk.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SmallMember {
+pub(crate) struct SmallMember {
     node_id: NodeId,
     /// The high and the low half.
     store_id: (u64, u64),
@@ -34,7 +34,7 @@ pub(super) struct SmallMember {
 wire_structs! { SmallMember { node_id, store_id, disk_bytes } }
 
 /// Asks these questions when they are due, until the node stops.
-pub(super) fn spawn(node: &LocalNode) {
+pub(crate) fn spawn(node: &LocalNode) {
     let (weak, disks) = (node.downgrade(), node.service().disks().clone());
     let mut stopped = node.service().node().stopped();
     let pause = if node.service().node().has_returned() {
@@ -121,7 +121,7 @@ async fn is_released(node: &LocalNode) -> bool {
 }
 
 /// Answers whether a member may delete its files.
-pub(super) async fn release(node: &LocalNode, member: SmallMember) -> bool {
+pub(crate) async fn release(node: &LocalNode, member: SmallMember) -> bool {
     let raft = node.service().node().clone();
     let status = raft.status();
     let full: Vec<NodeId> = raft.published().view.full_disks().map(|(id, _)| id).collect();
