@@ -10,6 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use concord_kv::config::AuditConfig;
 use concord_kv::{Concord, Config, Value};
 use serde::{Deserialize, Serialize};
 
@@ -169,4 +170,22 @@ async fn a_node_changes_no_file_of_a_store_that_has_taken_its_path() {
     assert!(files(&data) == before);
     assert_eq!(name_in(&data).await, "other");
     assert_eq!(name_in(&moved).await, "own");
+}
+
+/// A handle can outlive its node for long. An open file would keep the space of a deleted store, and prevent `umount`.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_node_that_has_stopped_keeps_no_file_open() {
+    let root = tempfile::tempdir().unwrap();
+    let mut config = config(root.path()).audit(AuditConfig::new());
+    config.backup.continuous = true;
+    let db = Concord::open(config).await.unwrap();
+    assert!(fill(&db).await);
+    db.backups().create().await.unwrap();
+    db.shutdown().await.unwrap();
+
+    let descriptors = fs::read_dir("/proc/self/fd").unwrap();
+    let targets = descriptors.filter_map(|entry| fs::read_link(entry.unwrap().path()).ok());
+    let open: Vec<PathBuf> = targets.filter(|path| path.starts_with(root.path())).collect();
+    assert!(open.is_empty(), "{open:#?}");
 }

@@ -17,12 +17,15 @@ use crate::storage::identity::{DataDirectory, RejoinState};
 use crate::storage_error::StorageError;
 
 impl<M: Machine> Formation<M> {
-    /// Releases the data directory. If the log is closed, it first prepares the restart that the life cycle has decided.
-    /// Otherwise the next start decides again.
+    /// Releases the data directory. If the log is closed, it first closes its files, and prepares the restart that the life
+    /// cycle has decided. Otherwise the next start decides again.
     pub(crate) async fn release(&self, is_log_closed: bool) {
         let directory = self.directory.write().take();
         let Phase::Restarting(Restart { next, .. }) = self.engine.lifecycle.read(|state| state.phase.clone())
         else {
+            if is_log_closed {
+                self.engine.log.close_files();
+            }
             return;
         };
         let has_writes = match next {
@@ -41,6 +44,7 @@ impl<M: Machine> Formation<M> {
         let Some(directory) = directory.filter(|_| is_log_closed) else {
             return;
         };
+        self.engine.log.close_files();
         if let Err(error) = self.prepare_start(directory, next, has_writes).await {
             if matches!(error, OfflineError::BrokenRule { .. }) {
                 let reason = error.to_string();

@@ -304,6 +304,13 @@ impl LogHandle {
         *self.shared.lock.lock() = Some(lock);
     }
 
+    /// Closes the segment files. A deleted file keeps its space while it is open, and clones of this handle can live for
+    /// long. The writer must have ended. Only the entries in memory can be read afterwards.
+    pub(crate) fn close_files(&self) {
+        let segments = std::mem::take(&mut self.shared.state.lock().segments);
+        drop(segments);
+    }
+
     /// Waits until the writer has ended. It ends after [`LogStore`] is dropped, when all accepted records are
     /// durable.
     pub async fn closed(&mut self) {
