@@ -82,9 +82,8 @@ async fn health(State(pages): State<Pages>, RawQuery(query): RawQuery) -> Respon
     let concord = pages.node.unauthenticated();
     let status = concord.service().node().status();
     let reason = concord.readiness_of(&status).reason();
-    let reason =
-        reason.and_then(|reason| problem(&status, has("exclude=NOSPACE"), has("serializable=true"), reason));
-    let mut alarms = alarms::all(&pages.node, concord.service().is_store_full())
+    let reason = reason.and_then(|reason| problem(&status, has("serializable=true"), reason));
+    let mut alarms = alarms::all(&pages.node, status.disk_full || concord.service().is_store_full())
         .into_iter()
         .map(|found| found.alarm().as_str_name());
     let alarm = alarms.find(|name| !has(&format!("exclude={name}")));
@@ -103,15 +102,12 @@ async fn health(State(pages): State<Pages>, RawQuery(query): RawQuery) -> Respon
 }
 
 /// Returns why a node that is not ready is unhealthy, in the words of etcd. `None`: the client does not ask for this.
-fn problem(status: &NodeStatus, ignores_space: bool, is_local: bool, reason: String) -> Option<String> {
-    if status.disk_full && !ignores_space {
-        return Some("ALARM NOSPACE".to_owned());
-    }
+fn problem(status: &NodeStatus, is_local: bool, reason: String) -> Option<String> {
     let is_running = status.stopped.is_none();
     match status.leader {
         _ if is_local && is_running => None,
         None => Some("RAFT NO LEADER".to_owned()),
-        // The client ignores why the node is not ready: its disk is full.
+        // The alarm reports a full disk, unless the client excludes it.
         Some(_) if status.disk_full && is_running => None,
         Some(_) => Some(format!("RANGE ERROR:{reason}")),
     }
@@ -207,17 +203,14 @@ mod tests {
         let db = Concord::open(Config::temporary()).await.unwrap();
         let mut status = db.service().node().status();
         db.shutdown().await.unwrap();
-        let unhealthy = |status: &NodeStatus, ignores_space, is_local| {
-            problem(status, ignores_space, is_local, "reason".to_owned()).unwrap_or_default()
-        };
+        let unhealthy = |status: &NodeStatus, is_local| problem(status, is_local, "reason".to_owned()).unwrap_or_default();
         status.disk_full = true;
         status.leader = Some(status.node_id);
-        assert_eq!(unhealthy(&status, false, true), "ALARM NOSPACE");
-        assert_eq!(unhealthy(&status, true, false), "");
+        assert_eq!(unhealthy(&status, false), "");
         status.leader = None;
-        assert_eq!(unhealthy(&status, true, false), "RAFT NO LEADER");
-        assert_eq!(unhealthy(&status, true, true), "");
+        assert_eq!(unhealthy(&status, false), "RAFT NO LEADER");
+        assert_eq!(unhealthy(&status, true), "");
         status.stopped = Some(StopReason::Shutdown);
-        assert_eq!(unhealthy(&status, true, true), "RAFT NO LEADER");
+        assert_eq!(unhealthy(&status, true), "RAFT NO LEADER");
     }
 }

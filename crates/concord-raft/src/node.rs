@@ -40,7 +40,7 @@ mod voters;
 mod watchdog;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,7 +52,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 #[doc(hidden)]
-pub use self::disk_space::DiskSpace;
+pub use self::disk_space::{DiskSpace, Room};
 pub use self::snapshots::SnapshotError;
 pub use self::trials::CommitTrial;
 use crate::blocking::Blocking;
@@ -99,6 +99,8 @@ struct Inner<M: Machine> {
     /// Becomes true when proposals and reads must end.
     quit: watch::Sender<bool>,
     log: LogHandle,
+    /// See [`Node::set_disk_shortage`].
+    is_short_of_disks: AtomicBool,
     lone_writes: lone_write::LoneWrites,
     lost_files: tokio::sync::Mutex<lost_files::LostFiles>,
     unread: Option<committed::Unread>,
@@ -207,6 +209,7 @@ impl<M: Machine> Node<M> {
                 server,
                 quit,
                 log: started.log,
+                is_short_of_disks: AtomicBool::new(false),
                 lost_files,
                 unread: kept_bytes.map(committed::Unread::all),
                 clients: Mutex::new(clients),

@@ -56,8 +56,8 @@ pub(crate) async fn api_health(app: App) -> ApiResult {
 
 /// Returns 200 if the node is ready.
 ///
-/// A node is ready if it has a leader with a majority, has caught up and has space on its disk. With authentication,
-/// the first token must exist too.
+/// A node is ready if it has a leader with a majority, has caught up and has space on its disk. A full disk does not
+/// count while no majority has space. With authentication, the first token must exist too.
 #[utoipa::path(get, path = "/ready", tag = "health",
     params(("voter" = Option<bool>, Query, description = "With `true`, a learner is not ready")),
     responses(

@@ -10,10 +10,12 @@
 //! Not here: when a disk is full, and how its files shrink (`concord-raft`). `questions.rs` asks the leader to compact, and
 //! decides when a member deletes its files.
 
+mod own;
 pub(crate) mod questions;
 mod reserve;
 mod shortage;
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -23,30 +25,26 @@ use concord_core::request::Request;
 use concord_core::settings::DiskReport;
 use concord_core::view::{ReadView, StoreSize};
 use concord_core::{Command, MachineVersion, Store};
-use concord_raft::node::{DiskSpace, Node};
+use concord_raft::node::{DiskSpace, Node, Room};
 use concord_raft::{NodeStatus, ReadConsistency};
 use tokio::sync::{Mutex, Notify, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use self::own::{DiskState, Reported, correction, reported_room};
 use self::reserve::Reserve;
-use self::shortage::{ANY_STATE_BYTES, Shortage, VoterDisk};
+use self::shortage::{Remedy, Shortage, VoterDisk};
 use crate::error::{Error, ErrorKind};
 use crate::limits::REQUEST_TIMEOUT;
 
-const MIB: u64 = 1 << 20;
 /// A disk needs this many times the state: two snapshots, the log between them, and the log that is kept or unused.
 const STATES: u64 = 4;
 /// What it needs in addition, for the log of a small state.
-const BASE_BYTES: u64 = 32 * MIB;
-/// With less free space, a node with a full disk could not store the outcome of a write that it forwards.
-const FORWARD_FREE_BYTES: u64 = 2 * MIB;
-/// A voter reports its room again if that has changed by this part.
-const REPORT_PART: u64 = 8;
+const BASE_BYTES: u64 = 32 << 20;
 /// The shortest pause between two looks at the disks, and the longest.
 const LOOK: Duration = Duration::from_millis(25);
 const IDLE_LOOK: Duration = Duration::from_secs(1);
-/// How often a write that waits for space checks the result of these looks.
-const WAIT_PAUSE: Duration = Duration::from_millis(10);
+/// The time that another voter gets to measure and report a change of its disk.
+const REPORT_DELAY: Duration = Duration::from_millis(250);
 /// The pause before a report is repeated by a node that applies no entries.
 const REPORT_AGAIN: Duration = Duration::from_secs(60);
 /// How long the status and the health show a compaction because of full disks.
@@ -83,22 +81,14 @@ pub(crate) fn compacted_ms_ago(view: &ReadView, now: Timestamp) -> Option<u64> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Look {
     own_id: Option<NodeId>,
-    /// The room of this node's disk, while that is full: see [`VoterDisk::room_bytes`].
-    room_bytes: Option<u64>,
-    own: OwnDisk,
+    own: DiskState,
+    /// The last valid measurement of this node's disk, while that is full.
+    space: Option<DiskSpace>,
     shortage: Option<Shortage>,
     /// What this node must correct in the reports.
     report: Option<DiskReport>,
-}
-
-/// What a node with a full disk does with new data, if a majority has space.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum OwnDisk {
-    /// It has not measured or reported its disk yet, and other voters may be about to report theirs.
-    #[default]
-    Waits,
-    Forwards,
-    Rejects,
+    /// The look shows all changes of the disks before this time. Only a later one may reject a write, or cost history.
+    as_of: Option<Instant>,
 }
 
 /// What one node knows about the disks of its cluster.
@@ -129,7 +119,7 @@ impl Disks {
     #[inline]
     fn blocks(&self, node: &Node<Store>) -> bool {
         self.is_short.load(Ordering::Acquire)
-            || (node.is_disk_full() && self.look.borrow().own != OwnDisk::Forwards)
+            || (node.is_disk_full() && self.look.borrow().own != DiskState::Forwards)
     }
 
     /// Checks a command. Returns whether it must first [wait for space](Self::wait_for_room).
@@ -147,29 +137,27 @@ impl Disks {
         let now = Instant::now();
         let until = now + deadline.saturating_duration_since(now) / 2;
         while self.blocks(node) {
-            if Instant::now() >= until || !self.may_get_room(node) {
+            if Instant::now() >= until || !self.may_get_room(node, now) {
                 return Err(self.shortage().map_or_else(no_room, |cause| refusal(&cause)));
             }
-            sleep(WAIT_PAUSE).await;
+            sleep(LOOK).await;
         }
         Ok(())
     }
 
     /// Returns whether a write has a reason to wait. Demands a compaction if that is the reason.
-    fn may_get_room(&self, node: &Node<Store>) -> bool {
+    fn may_get_room(&self, node: &Node<Store>, arrived_at: Instant) -> bool {
         let look = self.look.borrow();
-        let Some(shortage) = &look.shortage else {
-            return look.own != OwnDisk::Rejects;
-        };
         let size = node.published().view.size();
-        if shortage
-            .history_bytes_max(size.data_bytes, size.history_bytes)
-            .is_some()
-        {
+        let remedy = match &look.shortage {
+            Some(shortage) => shortage.remedy(size.data_bytes, size.history_bytes),
+            None if look.own == DiskState::Rejects => Remedy::Reject,
+            None => Remedy::Wait,
+        };
+        if let Remedy::Compact { .. } = remedy {
             self.demand.notify_one();
-            return true;
         }
-        shortage.ends_by_itself(size.data_bytes, size.history_bytes)
+        remedy != Remedy::Reject || look.as_of <= Some(arrived_at)
     }
 
     /// Names the voters that lack space, if those with space are no majority.
@@ -191,29 +179,25 @@ impl Disks {
         shortage.into_iter().chain(compaction)
     }
 
-    /// Waits until a write needs a compaction by the leader.
-    pub(crate) async fn demanded(&self) {
-        self.demand.notified().await;
-    }
-
-    /// Waits until the disk of this node is full and no snapshot of its own can change that, or until that has ended.
-    pub(crate) async fn until_stuck(&self, is_stuck: bool) {
-        let is_met = |look: &Look| look.room_bytes.is_some_and(|bytes| bytes != ANY_STATE_BYTES) == is_stuck;
-        drop(self.look.subscribe().wait_for(is_met).await);
-    }
-
     /// Compacts the history for a write that waits, if this node leads and that helps. The writer asks again after a failure.
     pub(crate) async fn compact(&self, node: &Node<Store>) -> Option<()> {
         let _compacting = self.compacting.try_lock().ok()?;
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let asked_at = Instant::now();
+        let deadline = asked_at + REQUEST_TIMEOUT;
+        // Space may have returned just before the write.
+        let mut looks = self.look.subscribe();
+        let current = looks.wait_for(|look| look.shortage.is_none() || look.as_of > Some(asked_at));
+        timeout_at(deadline, current).await.ok()?.ok()?.shortage.as_ref()?;
         let (revision, is_reported) = {
             let view = &node.read(ReadConsistency::Strong, deadline).await.ok()?.view;
             if !node.leads() || view.is_compacting() {
                 return None;
             }
-            let shortage = shortage_of(view, &node.status(), self.look.borrow().room_bytes)?;
-            let history_bytes =
-                shortage.history_bytes_max(view.size().data_bytes, view.size().history_bytes)?;
+            let shortage = look_at(node, view, self.look.borrow().space).shortage?;
+            let remedy = shortage.remedy(view.size().data_bytes, view.size().history_bytes);
+            let Remedy::Compact { history_bytes } = remedy else {
+                return None;
+            };
             (view.compaction_to(history_bytes)?, has_reports(view))
         };
         if is_reported {
@@ -234,23 +218,38 @@ impl Disks {
 
     async fn keep_looking(&self, node: &Node<Store>) {
         let mut views = node.views();
+        let mut space = None;
         loop {
-            let is_full = node.is_disk_full();
-            let is_calm = !is_full && views.peek(|latest| latest.view.full_disks().next().is_none());
-            let look = if is_calm {
-                Look::default()
-            } else {
-                look_at(node, is_full).await
-            };
-            let is_short = look.shortage.is_some();
-            self.look
-                .send_if_modified(|last| std::mem::replace(last, look) != *last);
-            self.is_short.store(is_short, Ordering::Release);
-            sleep(LOOK).await;
-            if is_calm {
+            let has_no_report = views.peek(|latest| latest.view.full_disks().next().is_none());
+            if has_no_report && !node.is_disk_full() {
+                self.publish(node, Look::default());
                 drop(timeout(IDLE_LOOK, views.changed()).await);
+            } else {
+                self.publish(node, look_at(node, &node.published().view, space));
             }
+            sleep(LOOK).await;
+            space = self.measure(node, space).await;
         }
+    }
+
+    /// Measures a full disk. That can wait for a snapshot, so the looks continue with the `last` measurement meanwhile.
+    async fn measure(&self, node: &Node<Store>, last: Option<DiskSpace>) -> Option<DiskSpace> {
+        let mut measuring = pin!(node.disk_space(|view| view.size().data_bytes + view.size().history_bytes));
+        while node.is_disk_full() {
+            if let Ok(space) = timeout(LOOK, &mut measuring).await {
+                return space.or(last);
+            }
+            self.publish(node, look_at(node, &node.published().view, last));
+        }
+        None
+    }
+
+    fn publish(&self, node: &Node<Store>, look: Look) {
+        let is_short = look.shortage.is_some();
+        self.look
+            .send_if_modified(|last| std::mem::replace(last, look) != *last);
+        self.is_short.store(is_short, Ordering::Release);
+        node.set_disk_shortage(is_short);
     }
 
     async fn keep_reporting(&self, node: &Node<Store>) {
@@ -283,84 +282,45 @@ fn has_reports(view: &ReadView) -> bool {
     view.version().version >= MachineVersion::TENTH
 }
 
-async fn look_at(node: &Node<Store>, is_full: bool) -> Look {
-    let space = if is_full { node.disk_space().await } else { None };
-    let (status, view) = (node.status(), &node.published().view);
-    let room_bytes = is_full.then(|| space.map_or(ANY_STATE_BYTES, |space| room_bytes(space, &view.size())));
-    let report = correction(view, &status, room_bytes);
-    let is_unreported = report.is_some() && view.full_disks().all(|(id, _)| id != status.node_id);
-    let can_store =
-        status.disk_stalled_ms.is_none() && space.is_some_and(|space| space.free_bytes >= FORWARD_FREE_BYTES);
-    let own = if !is_full || (can_store && is_unreported) {
-        OwnDisk::Waits
-    } else if can_store && has_reports(view) {
-        OwnDisk::Forwards
-    } else if room_bytes == Some(ANY_STATE_BYTES) {
-        OwnDisk::Waits
-    } else {
-        OwnDisk::Rejects
+fn look_at(node: &Node<Store>, view: &ReadView, space: Option<DiskSpace>) -> Look {
+    let status = node.status();
+    let space = if status.disk_full { space } else { None };
+    let (room, measured_at) = match space {
+        Some(space) => (space.room, Some(space.measured_at)),
+        None if status.disk_full => (Room::AfterSnapshot, None),
+        None => (Room::Free, Some(Instant::now())),
     };
+    let report = has_reports(view).then(|| correction(view, &status, room)).flatten();
+    let reported = match report {
+        _ if !has_reports(view) => Reported::Never,
+        Some(_) if reported_room(view, status.node_id) == Room::Free => Reported::NotYet,
+        Some(_) | None => Reported::Yes,
+    };
+    let free_bytes = match status.disk_stalled_ms {
+        Some(_) => Some(0),
+        None => space.map(|space| space.free_bytes),
+    };
+    let rests_on_reports = view.full_disks().any(|(id, _)| id != status.node_id);
+    let delay = if rests_on_reports { REPORT_DELAY } else { Duration::ZERO };
     Look {
         own_id: Some(status.node_id),
-        room_bytes,
-        own,
-        shortage: shortage_of(view, &status, room_bytes),
+        own: DiskState::of(room, free_bytes, reported),
+        space,
+        shortage: shortage_of(node, view, &status, room),
         report,
+        as_of: measured_at.and_then(|at| at.checked_sub(delay)),
     }
-}
-
-/// Returns the counted size of data and history with which a full disk would have space again.
-fn room_bytes(space: DiskSpace, size: &StoreSize) -> u64 {
-    if space.excess_bytes == 0 {
-        return ANY_STATE_BYTES;
-    }
-    // Values that do not compress take four fifths of their counted size. Assuming better could destroy history in vain.
-    let counted = |bytes: u64| bytes.saturating_add(bytes / 4);
-    let without_excess = (size.data_bytes + size.history_bytes).saturating_sub(counted(space.excess_bytes));
-    counted(space.snapshot_bytes_max).min(without_excess)
 }
 
 /// This node knows its own disk better than its report does.
-fn shortage_of(view: &ReadView, status: &NodeStatus, own_room_bytes: Option<u64>) -> Option<Shortage> {
+fn shortage_of(node: &Node<Store>, view: &ReadView, status: &NodeStatus, own: Room) -> Option<Shortage> {
     let voters = status.voters().map(|voter| VoterDisk {
         node: voter.node_id,
-        room_bytes: if voter.node_id == status.node_id {
-            own_room_bytes
-        } else {
-            reported(view, voter.node_id)
+        room: match voter.node_id == status.node_id {
+            true => own,
+            false => reported_room(view, voter.node_id),
         },
-        answers: voter.answers != Some(false),
+        silence: node.silence_of(voter),
     });
     Shortage::of(&voters.collect::<Vec<_>>())
-}
-
-fn reported(view: &ReadView, node: NodeId) -> Option<u64> {
-    view.full_disks()
-        .find_map(|(id, room_bytes)| (id == node).then_some(room_bytes))
-}
-
-/// Returns what this node must correct in the reports. Each voter among others reports its own disk, and the leader removes
-/// the reports of nodes that no longer vote.
-fn correction(view: &ReadView, status: &NodeStatus, room_bytes: Option<u64>) -> Option<DiskReport> {
-    if !has_reports(view) {
-        return None;
-    }
-    let node = status.node_id;
-    let is_reporter =
-        |id: NodeId| status.members.len() > 1 && status.voters().any(|voter| voter.node_id == id);
-    let is_current = match (reported(view, node), room_bytes) {
-        (Some(reported), Some(bytes)) => reported.abs_diff(bytes) <= reported.min(bytes) / REPORT_PART,
-        (reported, bytes) => reported == bytes,
-    };
-    if is_reporter(node) && !is_current {
-        return Some(DiskReport::Voter { node, room_bytes });
-    }
-    if status.leader != Some(node) {
-        return None;
-    }
-    let (node, _) = view.full_disks().find(|(id, _)| !is_reporter(*id))?;
-    Some(DiskReport::Voter {
-        node,
-        room_bytes: None,
-    })
 }

@@ -182,6 +182,13 @@ impl<M: Machine> Engine<M> {
         heard.map_or_else(|| self.contact.led(id), |at| openraft::Instant::elapsed(&*at))
     }
 
+    /// Returns whether heartbeats show the silence of this member: it leads, or it has answered this leader.
+    pub(crate) fn has_heartbeats_with(&self, id: u64) -> bool {
+        let metrics = self.metrics();
+        let heard = metrics.heartbeat.as_ref().and_then(|all| *all.get(&id)?);
+        heard.is_some() || metrics.current_leader == Some(id)
+    }
+
     /// Returns the effective membership, which may not be committed yet.
     pub(crate) fn membership(&self) -> Arc<StoredMembership> {
         Arc::clone(&self.server.borrow_watched().membership_config)

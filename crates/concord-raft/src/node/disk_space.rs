@@ -3,31 +3,52 @@
 //! `storage/sizes.rs` calculates the sizes. The task of `snapshots.rs` calls this module. The owner of the node decides
 //! which requests it accepts on a full disk, and what it removes from the state.
 
-use std::path::Path;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use concord_core::machine::Machine;
+use tokio::time::Instant;
 
 use super::{Inner, Node};
 use crate::blocking::Blocking;
 use crate::host::Host;
 use crate::ports::{Disk, OpenMode};
+use crate::status::MemberStatus;
 
 /// What a snapshot has beside the counted state, at least.
 const UNCOUNTED_BYTES: u64 = 64 << 10;
+/// A failure for lack of space no longer counts once the free space has grown by more than this.
+const GROWTH_BYTES: u64 = 1 << 20;
 
-/// What a full disk can hold.
+/// How large a state a disk can hold. A later variant holds more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub enum Room {
+    /// The disk is full, and no snapshot can change that.
+    Nothing,
+    /// The disk is full, and gets space if the state shrinks to this counted size.
+    Upto(u64),
+    /// The disk is full, and its next snapshot gives it space.
+    AfterSnapshot,
+    /// The disk is not full.
+    Free,
+}
+
+/// A measurement of a full disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 #[non_exhaustive]
 pub struct DiskSpace {
+    /// When the measurement began.
+    pub measured_at: Instant,
     /// The space that is free, or about to be.
     pub free_bytes: u64,
     /// The free space, with that of the log and of the snapshots.
     pub total_bytes: u64,
-    /// The size of the largest snapshot that can be written now, and after which the disk has space.
-    pub snapshot_bytes_max: u64,
-    /// By how much a snapshot of the present state may be too large. With 0, the next one gives the disk space.
-    pub excess_bytes: u64,
+    /// What the disk can hold. Never [`Room::Free`].
+    pub room: Room,
 }
 
 impl<M: Machine> Inner<M> {
@@ -75,6 +96,26 @@ impl<M: Machine> Inner<M> {
         }
         is_replacing
     }
+
+    /// Returns the room of a full disk, for a state with this counted size.
+    fn room(&self, state_bytes: u64, free_bytes: u64, total_bytes: u64) -> Room {
+        let (log, backlog) = (&self.log, &self.engine.backlog);
+        // After the snapshot, the disk must have space for the next one, the next segment and the reserve.
+        let log_bytes =
+            log.uncovered_bytes(backlog.applied_index()) + log.aim_bytes() + backlog.sizes().reserve_bytes();
+        let snapshot_bytes_max = free_bytes.min(total_bytes.saturating_sub(log_bytes) / 2);
+        let excess_bytes = backlog.next_snapshot_bytes().saturating_sub(snapshot_bytes_max);
+        if excess_bytes == 0 {
+            return Room::AfterSnapshot;
+        }
+        // Values that do not compress take four fifths of their counted size. Assuming better could destroy history in vain.
+        let counted = |bytes: u64| bytes.saturating_add(bytes / 4);
+        let fitting_bytes = counted(snapshot_bytes_max.saturating_sub(UNCOUNTED_BYTES));
+        match fitting_bytes.min(state_bytes.saturating_sub(counted(excess_bytes))) {
+            0 => Room::Nothing,
+            bytes => Room::Upto(bytes),
+        }
+    }
 }
 
 impl<M: Machine> Node<M> {
@@ -84,48 +125,62 @@ impl<M: Machine> Node<M> {
         self.inner.log.files_bytes()
     }
 
-    /// Measures the disk. Returns `None` if its free space is unknown.
+    /// Measures a full disk. `counted` returns the size of a state. Waits while the node builds a snapshot, because the
+    /// free space is misleading then. Returns `None` while it receives one, or if the free space is unknown.
     #[doc(hidden)]
-    pub async fn disk_space(&self) -> Option<DiskSpace> {
-        let directory = self.inner.formation.directory()?;
-        let (disk, folder, log) = (
-            directory.shared_disk(),
-            directory.snapshots(),
-            self.inner.log.clone(),
-        );
+    pub async fn disk_space(&self, counted: fn(&M::View) -> u64) -> Option<DiskSpace> {
+        let (inner, engine) = (&self.inner, &self.inner.engine);
+        let _stable = engine.snapshots.lock_files().await;
+        let measured_at = Instant::now();
+        let was_receiving = inner.server.inbox.progress().is_some();
+        let (directory, log) = (inner.formation.directory()?, inner.log.clone());
+        let (disk, folders) = (directory.shared_disk(), [directory.snapshots(), directory.log()]);
         drop(directory);
-        let measure = move || {
-            // A file that is removed meanwhile must count as used or as free.
-            let before = disk.free_bytes(&folder)?;
-            let used_bytes = folder_bytes(&*disk, &folder)? + log.files_bytes();
-            Some(before.max(disk.free_bytes(&folder)?).saturating_add(used_bytes))
-        };
-        let measured_bytes = Blocking::new(self.inner.config.host).run(measure).await;
-        let (log, backlog) = (&self.inner.log, &self.inner.engine.backlog);
-        // All other files are unfinished, or are about to be removed.
-        let kept_bytes = backlog.snapshot_bytes() + log.uncovered_bytes(backlog.snapshot_index());
-        let measured_bytes = measured_bytes.map(|bytes| bytes.saturating_sub(kept_bytes));
-        let found_bytes = self.inner.engine.snapshots.space_found_bytes();
-        let free_bytes = measured_bytes.into_iter().chain(found_bytes).min()?;
-        let total_bytes = free_bytes.saturating_add(kept_bytes);
-        if log.is_blocked() {
-            return Some(DiskSpace {
-                free_bytes: 0,
-                total_bytes,
-                snapshot_bytes_max: 0,
-                excess_bytes: u64::MAX,
-            });
+        let measure = move || log.with_stable_files(|| free_and_used_bytes(&*disk, &folders));
+        let (unused_bytes, used_bytes) = Blocking::new(inner.config.host).run(measure).await?;
+        if was_receiving || inner.server.inbox.progress().is_some() {
+            return None;
         }
-        // After the snapshot, the disk must have space for the next one, the next segment and the reserve.
-        let log_bytes =
-            log.uncovered_bytes(backlog.applied_index()) + log.aim_bytes() + backlog.sizes().reserve_bytes();
-        let snapshot_bytes_max = free_bytes.min(total_bytes.saturating_sub(log_bytes) / 2);
+        let outdated_below = unused_bytes.saturating_sub(GROWTH_BYTES);
+        if engine.snapshots.forget_failure_below(outdated_below) {
+            engine.backlog.hurry();
+        }
+        // All other files are about to be removed.
+        let kept_bytes =
+            engine.backlog.snapshot_bytes() + inner.log.uncovered_bytes(engine.backlog.snapshot_index());
+        let free_bytes = unused_bytes.saturating_add(used_bytes).saturating_sub(kept_bytes);
+        let free_bytes = free_bytes.min(engine.snapshots.space_found_bytes().unwrap_or(free_bytes));
+        let total_bytes = free_bytes.saturating_add(kept_bytes);
+        let is_blocked = inner.log.blocked_at_free_bytes() >= Some(outdated_below);
+        let (free_bytes, room) = match is_blocked {
+            true => (0, Room::Nothing),
+            false => (free_bytes, inner.room(counted(&self.published().view), free_bytes, total_bytes)),
+        };
         Some(DiskSpace {
+            measured_at,
             free_bytes,
             total_bytes,
-            snapshot_bytes_max: snapshot_bytes_max.saturating_sub(UNCOUNTED_BYTES),
-            excess_bytes: backlog.next_snapshot_bytes().saturating_sub(snapshot_bytes_max),
+            room,
         })
+    }
+
+    /// Tells the node whether the voters with space are no majority. Its own full disk then does not make it unready.
+    #[doc(hidden)]
+    pub fn set_disk_shortage(&self, is_short: bool) {
+        self.inner.is_short_of_disks.store(is_short, Ordering::Release);
+    }
+
+    /// Returns for how long a member has been silent. `None`: it answers.
+    #[doc(hidden)]
+    pub fn silence_of(&self, member: &MemberStatus) -> Option<Duration> {
+        let (engine, id) = (&self.inner.engine, member.node_id.get());
+        let silence = Duration::from_millis(member.silent_ms.unwrap_or(0));
+        let silence = (member.answers == Some(false)).then_some(silence);
+        if engine.has_heartbeats_with(id) {
+            return silence;
+        }
+        // A full leader hands over, and its successor must not begin to count again.
+        silence.max(engine.versions.unanswered_for(id))
     }
 
     /// Returns whether the log can store a request of this size. One that needs a segment of its own, for which the disk
@@ -143,11 +198,13 @@ impl<M: Machine> Node<M> {
     }
 }
 
-/// Returns the size of the files in a folder. Blocks.
-fn folder_bytes(disk: &dyn Disk, folder: &Path) -> Option<u64> {
-    let file_bytes = |name: &String| match disk.open(&folder.join(name), OpenMode::Read) {
-        Ok(file) => file.len().ok(),
-        Err(error) => (error.kind() == std::io::ErrorKind::NotFound).then_some(0),
-    };
-    disk.list(folder).ok()?.iter().map(file_bytes).sum()
+/// Returns the free space of a disk, and the size of the files in these folders. Blocks.
+fn free_and_used_bytes(disk: &dyn Disk, folders: &[PathBuf]) -> Option<(u64, u64)> {
+    let mut used_bytes = 0;
+    for folder in folders {
+        for name in disk.list(folder).ok()? {
+            used_bytes += disk.open(&folder.join(name), OpenMode::Read).ok()?.len().ok()?;
+        }
+    }
+    Some((disk.free_bytes(folders.first()?)?, used_bytes))
 }

@@ -1,5 +1,6 @@
 //! Builds a node's status from the metrics of openraft.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use concord_core::ids::{LogIndex, NodeId, Term};
@@ -154,7 +155,7 @@ impl<M: Machine> Inner<M> {
             reason
         } else if !status.is_member() || status.applied_index.get() == 0 {
             "this node has received no data from its cluster yet".to_owned()
-        } else if status.disk_full {
+        } else if status.disk_full && self.others_have_space(status) {
             "the disk is full: free space on it, or enlarge it".to_owned()
         } else if let Some(reason) = waiting_entries {
             reason
@@ -171,6 +172,12 @@ impl<M: Machine> Inner<M> {
             return self.deploy_obstacle(status);
         };
         Some(reason)
+    }
+
+    /// Returns whether the clients of a node with a full disk are better off at another one. If not, it must stay ready:
+    /// a load balancer would otherwise pass no read, no delete, and no write for which the history gives way.
+    fn others_have_space(&self, status: &NodeStatus) -> bool {
+        status.members.len() > 1 && !self.is_short_of_disks.load(Ordering::Acquire)
     }
 
     /// Returns why no write can complete, although the leader and its followers hear each other.

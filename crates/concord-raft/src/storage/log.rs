@@ -143,7 +143,18 @@ impl LogHandle {
 
     /// Returns whether the writer waits for space. Only other files can then give it some.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.shared.is_blocked.load(std::sync::atomic::Ordering::Acquire)
+        self.blocked_at_free_bytes().is_some()
+    }
+
+    /// Returns the free space at the last attempt of a writer that waits for space.
+    pub(crate) fn blocked_at_free_bytes(&self) -> Option<u64> {
+        *self.shared.blocked_at_free_bytes.lock()
+    }
+
+    /// Calls `measure` while no segment is being created or removed. Blocks.
+    pub(crate) fn with_stable_files<T>(&self, measure: impl FnOnce() -> T) -> T {
+        let _stable = self.shared.changing_files.lock();
+        measure()
     }
 
     /// Checks that all segments are still in the directory: see [`LogHandle::loss`]. Blocks.

@@ -54,6 +54,10 @@ pub struct SnapshotStore {
     damaged: Arc<AtomicBool>,
     /// The size at which the last snapshot found no space, plus one. 0 after a complete one.
     space_bytes: Arc<AtomicU64>,
+    /// The free space of the disk after that failure.
+    free_bytes_after_failure: Arc<AtomicU64>,
+    /// See [`SnapshotStore::lock_files`].
+    changing_files: Arc<tokio::sync::Mutex<()>>,
     /// The memory that the node's current state needs.
     state_bytes: Arc<AtomicU64>,
     /// The memory of the node, if its owner has announced it.
@@ -101,6 +105,8 @@ impl SnapshotStore {
             started: Arc::default(),
             damaged: Arc::default(),
             space_bytes: Arc::default(),
+            free_bytes_after_failure: Arc::default(),
+            changing_files: Arc::default(),
             state_bytes: Arc::default(),
             memory_bytes: Arc::default(),
         }
@@ -173,6 +179,9 @@ impl SnapshotStore {
     /// Records why a snapshot could not be written or received.
     pub(crate) fn note_failure(&self, error: &StorageError) {
         if let StorageError::Full { offset, .. } = error {
+            // Some file systems show the space of the removed file only later.
+            let free_bytes = self.disk.free_bytes(&self.directory).unwrap_or(0).max(*offset);
+            self.free_bytes_after_failure.store(free_bytes, Ordering::Release);
             self.space_bytes
                 .store(offset.saturating_add(1), Ordering::Release);
         }
@@ -183,6 +192,18 @@ impl SnapshotStore {
     #[inline]
     pub(crate) fn space_found_bytes(&self) -> Option<u64> {
         self.space_bytes.load(Ordering::Acquire).checked_sub(1)
+    }
+
+    /// Forgets that a snapshot has found no space, if the disk then had less than `free_bytes`. Returns whether it did.
+    pub(crate) fn forget_failure_below(&self, free_bytes: u64) -> bool {
+        self.free_bytes_after_failure.load(Ordering::Acquire) < free_bytes
+            && self.space_bytes.swap(0, Ordering::AcqRel) != 0
+    }
+
+    /// Keeps the building of a snapshot and a measurement of the disk apart. The lock is fair, so snapshots that follow
+    /// each other leave time for a measurement.
+    pub(crate) async fn lock_files(&self) -> tokio::sync::OwnedMutexGuard<()> {
+        Arc::clone(&self.changing_files).lock_owned().await
     }
 
     /// Starts to write a snapshot of this node's own state.

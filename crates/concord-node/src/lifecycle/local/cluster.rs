@@ -22,7 +22,7 @@ use concord_audit::{AdminRequest, Facts};
 #[non_exhaustive]
 pub enum Readiness {
     /// The node is in contact with a leader that has a majority, has caught up since its start, and has free disk
-    /// space. If authentication is enabled, tokens exist.
+    /// space. A full disk does not count while no majority has space. If authentication is enabled, tokens exist.
     Ready,
     /// The node cannot serve all requests.
     NotReady {

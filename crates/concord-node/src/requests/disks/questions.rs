@@ -5,11 +5,12 @@ use std::time::Duration;
 use concord_core::ids::NodeId;
 use concord_core::wire_structs;
 use concord_raft::MemberStatus;
+use concord_raft::node::Room;
 use concord_raft::tasks::spawn_alone;
 use futures::FutureExt as _;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::Disks;
+use super::{Disks, Look};
 use crate::lifecycle::local::{LocalNode, WeakNode};
 use crate::limits::REQUEST_TIMEOUT;
 use crate::observability::inquiry::{Question, ask, ask_each};
@@ -55,7 +56,7 @@ pub(crate) fn spawn(node: &LocalNode) {
 
 async fn forward_demands(weak: &WeakNode, disks: &Disks) -> Option<()> {
     loop {
-        disks.demanded().await;
+        disks.demand.notified().await;
         let node = weak.upgrade()?;
         let status = node.service().node().status();
         if let Some(leader) = status.voters().find(|voter| Some(voter.node_id) == status.leader) {
@@ -69,19 +70,19 @@ async fn forward_demands(weak: &WeakNode, disks: &Disks) -> Option<()> {
 
 async fn return_when_possible(weak: &WeakNode, disks: &Disks, earliest: Instant) -> Option<()> {
     loop {
-        disks.until_stuck(true).await;
+        until_stuck(disks, true).await;
         let status = weak.upgrade()?.service().node().status();
         let was_voter = status.voters().any(|voter| voter.node_id == status.node_id);
         let released = async {
             sleep_until(earliest.max(Instant::now() + STUCK_FOR)).await;
-            while !is_released(&weak.upgrade()?).await {
+            while !is_released(&weak.upgrade()?, disks).await {
                 sleep(STUCK_FOR / 2).await;
             }
             Some(())
         };
         tokio::select! {
             biased; // I13: a member that has had space meanwhile may have got its vote back
-            () = disks.until_stuck(false) => {}
+            () = until_stuck(disks, false) => {}
             released = released => {
                 released?;
                 weak.upgrade()?.service().node().discard_files(was_voter);
@@ -90,8 +91,14 @@ async fn return_when_possible(weak: &WeakNode, disks: &Disks, earliest: Instant)
     }
 }
 
+/// Waits until the disk of this node is full and no snapshot of its own can change that, or until that has ended.
+async fn until_stuck(disks: &Disks, is_stuck: bool) {
+    let is_met = |look: &Look| look.space.is_some_and(|space| space.room < Room::AfterSnapshot) == is_stuck;
+    drop(disks.look.subscribe().wait_for(is_met).await);
+}
+
 /// Asks all other voters, because a node that cannot store a new term does not learn who leads.
-async fn is_released(node: &LocalNode) -> bool {
+async fn is_released(node: &LocalNode, disks: &Disks) -> bool {
     let raft = node.service().node().clone();
     let status = raft.status();
     let others: Vec<&MemberStatus> = status
@@ -101,7 +108,7 @@ async fn is_released(node: &LocalNode) -> bool {
     if others.is_empty() || !raft.may_discard_files().await {
         return false;
     }
-    let Some(space) = raft.disk_space().await else {
+    let Some(space) = disks.look.borrow().space else {
         return false;
     };
     let half = |bits: u128| u64::try_from(bits & u128::from(u64::MAX)).unwrap_or_default();

@@ -1,19 +1,23 @@
 //! Decides from the disks of the voters whether new data is rejected, and whether less history would change that.
 
-use concord_core::ids::NodeId;
+use std::time::Duration;
 
-/// The room of a full disk that gets space by its next snapshot alone.
-pub(super) const ANY_STATE_BYTES: u64 = u64::MAX;
+use concord_core::ids::NodeId;
+use concord_core::mutant;
+use concord_raft::node::Room;
+
 /// History gives way only if the data leaves this part of the room. Otherwise the data is the cause.
 const SPARE_PART: u64 = 8;
+/// A voter that has been silent for less time may only be restarting, which must cost no history.
+const RESTART_TIME: Duration = Duration::from_secs(15);
 
 /// What a node knows about the disk of a voter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct VoterDisk {
     pub(super) node: NodeId,
-    /// The counted size of data and history with which a full disk would have space again. `None`: it has space.
-    pub(super) room_bytes: Option<u64>,
-    pub(super) answers: bool,
+    pub(super) room: Room,
+    /// `None`: the voter answers.
+    pub(super) silence: Option<Duration>,
 }
 
 /// Voters with space that are no majority.
@@ -22,56 +26,71 @@ pub(super) struct Shortage {
     full: Vec<NodeId>,
     /// The other voters that do not answer.
     silent: Vec<NodeId>,
-    /// The size of data and history with which a majority would have space again.
-    room_bytes: u64,
-    /// Whether the full disks alone leave no majority. The failure of a minority must not destroy history.
-    is_of_majority: bool,
+    /// The room that a majority has, of the voters that answer.
+    room: Room,
+    /// The same, if the voters that may be restarting return.
+    room_after_restarts: Room,
+}
+
+/// What can give a write the space that it waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Remedy {
+    /// The next snapshots, or the return of a voter.
+    Wait,
+    /// A compaction that leaves this much history.
+    Compact { history_bytes: u64 },
+    /// Only an operator.
+    Reject,
+}
+
+/// Returns the room that a majority of all voters has, among those that count. `None`: these are no majority.
+fn room_of_majority(voters: &[VoterDisk], counts: fn(&&VoterDisk) -> bool) -> Option<Room> {
+    let mut rooms: Vec<Room> = voters.iter().filter(counts).map(|voter| voter.room).collect();
+    rooms.sort_unstable();
+    if mutant!("history-gives-way-for-one-full-disk") {
+        return rooms.first().copied();
+    }
+    rooms.into_iter().rev().nth(voters.len() / 2)
 }
 
 impl Shortage {
     pub(super) fn of(voters: &[VoterDisk]) -> Option<Self> {
-        let majority = voters.len() / 2 + 1;
+        let room = room_of_majority(voters, |voter| voter.silence.is_none());
+        // Without a quorum, the disks are the cause only if they would also stop the complete cluster.
+        if room.or(room_of_majority(voters, |_| true))? == Room::Free {
+            return None;
+        }
+        let room_after_restarts = room_of_majority(voters, |voter| {
+            if mutant!("history-stays-with-a-voter-away") {
+                return true;
+            }
+            voter.silence < Some(RESTART_TIME)
+        });
         let ids = |is_meant: fn(&&VoterDisk) -> bool| {
             Vec::from_iter(voters.iter().filter(is_meant).map(|voter| voter.node))
         };
-        let full = ids(|voter| voter.room_bytes.is_some());
-        let silent = ids(|voter| voter.room_bytes.is_none() && !voter.answers);
-        let with_space = voters.len() - full.len() - silent.len();
-        if full.is_empty() || with_space >= majority {
-            return None;
-        }
-        let answering = voters.iter().filter(|voter| voter.answers);
-        let mut rooms: Vec<u64> = answering.filter_map(|voter| voter.room_bytes).collect();
-        rooms.sort_unstable();
-        let room_bytes = rooms.into_iter().rev().nth(majority - with_space - 1);
-        let is_of_majority = voters.len() - full.len() < majority;
-        if room_bytes.is_none() && !is_of_majority {
-            // The cluster has no quorum, whatever its disks have.
-            return None;
-        }
         Some(Self {
-            full,
-            silent,
-            room_bytes: room_bytes.unwrap_or(0),
-            is_of_majority,
+            full: ids(|voter| voter.room != Room::Free),
+            silent: ids(|voter| voter.room == Room::Free && voter.silence.is_some()),
+            room: room.unwrap_or(Room::Nothing),
+            room_after_restarts: room_after_restarts.unwrap_or(Room::Nothing),
         })
     }
 
-    /// Returns the size to which the history must shrink, if that gives a majority space and nothing else does.
-    pub(super) fn history_bytes_max(&self, data_bytes: u64, history_bytes: u64) -> Option<u64> {
-        if !self.is_of_majority || self.ends_by_itself(data_bytes, history_bytes) {
-            return None;
+    /// Returns what gives a majority space, for a state of this size.
+    pub(super) fn remedy(&self, data_bytes: u64, history_bytes: u64) -> Remedy {
+        if self.room_after_restarts >= Room::Upto(data_bytes.saturating_add(history_bytes)) {
+            return Remedy::Wait;
         }
-        if data_bytes >= self.room_bytes - self.room_bytes / SPARE_PART {
-            return None;
+        let Room::Upto(room_bytes) = self.room else {
+            return Remedy::Reject;
+        };
+        if data_bytes >= room_bytes - room_bytes / SPARE_PART {
+            return Remedy::Reject;
         }
         // The other half is for the next writes.
-        Some((self.room_bytes - data_bytes) / 2)
-    }
-
-    /// Returns whether the next snapshots give a majority space.
-    pub(super) const fn ends_by_itself(&self, data_bytes: u64, history_bytes: u64) -> bool {
-        self.room_bytes > 0 && data_bytes.saturating_add(history_bytes) <= self.room_bytes
+        let history_bytes = (room_bytes - data_bytes) / 2;
+        Remedy::Compact { history_bytes }
     }
 
     /// Names the voters that lack space, as the node `own` sees them.
@@ -94,18 +113,24 @@ impl Shortage {
 mod tests {
     use super::*;
 
-    const SPACE: (Option<u64>, bool) = (None, true);
-    const SILENT: (Option<u64>, bool) = (None, false);
+    /// The room of a voter, and for how many seconds it has been silent.
+    type Disk = (Room, Option<u64>);
 
-    const fn full(room_bytes: u64) -> (Option<u64>, bool) {
-        (Some(room_bytes), true)
+    const SPACE: Disk = (Room::Free, None);
+    const BLOCKED: Disk = (Room::Nothing, None);
+    const SOON_FREE: Disk = (Room::AfterSnapshot, None);
+    const RESTARTING: Disk = (Room::Free, Some(14));
+    const SILENT: Disk = (Room::Free, Some(15));
+
+    const fn full(room_bytes: u64) -> Disk {
+        (Room::Upto(room_bytes), None)
     }
 
-    fn shortage(disks: &[(Option<u64>, bool)]) -> Option<Shortage> {
-        let voter = |(id, &(room_bytes, answers))| VoterDisk {
+    fn shortage(disks: &[Disk]) -> Option<Shortage> {
+        let voter = |(id, &(room, silent_s)): (u64, &Disk)| VoterDisk {
             node: NodeId::new(id),
-            room_bytes,
-            answers,
+            room,
+            silence: silent_s.map(Duration::from_secs),
         };
         Shortage::of(&Vec::from_iter((1..).zip(disks).map(voter)))
     }
@@ -116,18 +141,18 @@ mod tests {
         for disks in [
             &[][..],
             &[SPACE],
-            &[full(0), SPACE, SPACE],
-            &[full(0), full(0), SPACE, SPACE, SPACE],
-            &[full(0), SILENT, SILENT],
+            &[BLOCKED, SPACE, SPACE],
+            &[BLOCKED, BLOCKED, SPACE, SPACE, SPACE],
+            &[BLOCKED, SILENT, SILENT],
         ] {
             assert_eq!(named(disks), None, "{disks:?}");
         }
         for (disks, text) in [
-            (&[full(0)][..], "the disk of this node is full"),
-            (&[SPACE, full(0)], "the disk of node 2 is full"),
-            (&[SPACE, full(0), full(0)], "the disks of the nodes 2, 3 are full"),
+            (&[BLOCKED][..], "the disk of this node is full"),
+            (&[SPACE, BLOCKED], "the disk of node 2 is full"),
+            (&[SPACE, BLOCKED, BLOCKED], "the disks of the nodes 2, 3 are full"),
             (
-                &[SPACE, full(0), SILENT],
+                &[SPACE, BLOCKED, SILENT],
                 "the disk of node 2 is full, and node 3 does not answer",
             ),
         ] {
@@ -137,21 +162,29 @@ mod tests {
 
     #[test]
     fn history_gives_way_only_as_far_as_a_majority_needs_and_only_if_that_helps() {
-        let kept = |disks: &[_], data_bytes| shortage(disks).unwrap().history_bytes_max(data_bytes, 100);
-        assert_eq!(kept(&[SPACE, full(10), full(80)], 20), Some(30));
-        assert_eq!(kept(&[full(10), full(60), full(80)], 20), Some(20));
-        assert_eq!(kept(&[SPACE, full(40), (Some(80), false)], 20), Some(10));
-        for (disks, data_bytes, why) in [
-            ([SPACE, full(10), full(80)], 70, "the data is the cause"),
-            ([SPACE, full(0), full(0)], 0, "no snapshot fits"),
-            (
-                [SPACE, full(10), full(ANY_STATE_BYTES)],
-                0,
-                "a snapshot is enough",
-            ),
-            ([SPACE, full(80), SILENT], 0, "only a minority is full"),
+        let remedy = |disks: [Disk; 3], data_bytes| shortage(&disks).unwrap().remedy(data_bytes, 100);
+        for (disks, history_bytes) in [
+            ([SPACE, full(10), full(80)], 30),
+            ([full(10), full(60), full(80)], 20),
+            ([SPACE, full(40), (Room::Upto(80), Some(1))], 10),
+            ([SPACE, full(80), SILENT], 30),
+            ([SOON_FREE, full(80), SILENT], 30),
+            ([full(60), full(80), RESTARTING], 20),
         ] {
-            assert_eq!(kept(&disks, data_bytes), None, "{why}");
+            assert_eq!(remedy(disks, 20), Remedy::Compact { history_bytes }, "{disks:?}");
+        }
+        for (disks, data_bytes, expected) in [
+            ([SPACE, full(10), full(80)], 70, Remedy::Reject),
+            ([SPACE, full(80), SILENT], 70, Remedy::Reject),
+            ([SPACE, BLOCKED, BLOCKED], 0, Remedy::Reject),
+            ([SPACE, BLOCKED, SILENT], 0, Remedy::Reject),
+            ([full(80), full(80), SILENT], 70, Remedy::Reject),
+            ([SPACE, full(10), SOON_FREE], 0, Remedy::Wait),
+            ([SPACE, full(10), full(120)], 20, Remedy::Wait),
+            ([SPACE, full(80), RESTARTING], 20, Remedy::Wait),
+            ([SOON_FREE, full(80), RESTARTING], 20, Remedy::Wait),
+        ] {
+            assert_eq!(remedy(disks, data_bytes), expected, "{disks:?} {data_bytes}");
         }
     }
 }

@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -71,6 +70,7 @@ impl Maker {
         wanted: Wanted,
         pace: &mut dyn FnMut(Share) -> Result<u64, StorageError>,
     ) -> Result<Segment, StorageError> {
+        let _changing = self.shared.changing_files.lock();
         let Wanted { number, .. } = wanted;
         let bytes_of = |wanted: Wanted| wanted.bytes(self.shared.aim_bytes(), self.segment_bytes);
         let mut bytes = bytes_of(wanted);
@@ -87,8 +87,7 @@ impl Maker {
         if made.is_ok() {
             self.shared.note_ready(bytes);
         }
-        let is_blocked = matches!(wanted.need, Need::Now) && made.as_ref().is_err_and(StorageError::is_full);
-        self.shared.is_blocked.store(is_blocked, Ordering::Release);
+        self.note_blocked(matches!(wanted.need, Need::Now) && made.as_ref().is_err_and(StorageError::is_full));
         match (&made, wanted.need) {
             (Err(error), _) if error.is_full() => self.shared.note_space(Some(error)),
             (Ok(_), Need::Ahead { .. }) => self.shared.note_space(None),
@@ -96,6 +95,12 @@ impl Maker {
             (Ok(_), Need::Now) | (Err(_), _) => {}
         }
         made
+    }
+
+    /// Records whether the writer waits for space.
+    fn note_blocked(&self, is_blocked: bool) {
+        let free_bytes = is_blocked.then(|| self.disk.free_bytes(&self.directory).unwrap_or(0));
+        *self.shared.blocked_at_free_bytes.lock() = free_bytes;
     }
 
     /// Checks that a segment created in advance leaves the reserved space free. It does not try to allocate the
@@ -118,6 +123,7 @@ impl Maker {
     /// Removes segments, oldest first, and syncs the directory after each. Otherwise a crash could remove a later
     /// segment and leave an earlier one, which looks like damage.
     fn remove(&self, segments: Vec<Segment>) {
+        let _changing = self.shared.changing_files.lock();
         for segment in segments {
             let removed = self
                 .disk
@@ -271,7 +277,7 @@ impl Preallocator {
         }
         // Each of several segments can stay half empty.
         let room = maker.check_room(wanted, 2 * segment::bytes_for(bytes) + segment::FIRST_BYTES);
-        maker.shared.is_blocked.store(room.is_err(), Ordering::Release);
+        maker.note_blocked(room.is_err());
         room.inspect_err(|error| maker.shared.note_space(Some(error)))
             .is_ok()
     }
@@ -506,7 +512,7 @@ fn run(maker: &Maker, jobs: &Receiver<Job>, done: &Sender<Result<Segment, Storag
 #[cfg(test)]
 mod tests {
     use std::path::Path;
-    use std::sync::atomic::AtomicUsize;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     use tracing::{Event, Level, Subscriber};
     use tracing_subscriber::Layer;

@@ -28,8 +28,11 @@ pub(super) struct Shared {
     health: watch::Sender<LogHealth>,
     /// Whether the disk is full, as in `health`. Checked for every write.
     is_full: AtomicBool,
-    /// Whether the writer waits for a segment that does not fit. Purges wait behind it, so no snapshot frees the log.
-    pub(super) is_blocked: AtomicBool,
+    /// The free space that was too little for a segment for which the writer waits. Purges wait behind it, so no snapshot
+    /// frees the log.
+    pub(super) blocked_at_free_bytes: Mutex<Option<u64>>,
+    /// Locked while a segment is created or removed. The names in the directory do not explain the used space then.
+    pub(super) changing_files: Mutex<()>,
     closing: AtomicBool,
     /// A segment that is no longer in the directory. Nothing is acknowledged meanwhile (I12).
     lost: Mutex<Option<PathBuf>>,
@@ -61,7 +64,8 @@ impl Shared {
             failure: OnceLock::new(),
             health,
             is_full: AtomicBool::new(false),
-            is_blocked: AtomicBool::new(false),
+            blocked_at_free_bytes: Mutex::default(),
+            changing_files: Mutex::default(),
             closing: AtomicBool::new(false),
             lost: Mutex::default(),
             is_lost: AtomicBool::new(false),

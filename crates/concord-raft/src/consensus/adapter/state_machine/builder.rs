@@ -104,24 +104,27 @@ impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
             let memory_bytes = M::size_of(&view);
             drop(view);
             let work = move || build(&store, header, chunks);
+            let changing = self.files.store.lock_files().await;
             let built = self.files.blocking.run_standing_back(work).await;
             drop(attempt);
-            match built {
+            let reason = match built {
                 Ok(Ok(file)) => {
                     self.note(&file, meta.last_log_id, (covers, memory_bytes), began.elapsed());
                     return Ok(with_meta(file));
                 }
-                Ok(Err(outgrown)) => self.wait(outgrown.message().to_owned(), began.elapsed()).await,
+                Ok(Err(outgrown)) => outgrown.message().to_owned(),
                 // openraft treats any failure here as fatal. A full disk is not fatal: reads continue, and space may
                 // become available. Nor is a lost directory: the memory may have the only copy of the state.
                 Err(error)
                     if (error.passes() || is_missing(&error)) && self.files.stop.reason().is_none() =>
                 {
                     self.files.store.note_failure(&error);
-                    self.wait(error.with_cause(), began.elapsed()).await;
+                    error.with_cause()
                 }
                 Err(error) => return Err(self.files.failed(error)),
-            }
+            };
+            drop(changing);
+            self.wait(reason, began.elapsed()).await;
         }
     }
 }
