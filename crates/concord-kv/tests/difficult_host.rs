@@ -189,3 +189,26 @@ async fn a_node_that_has_stopped_keeps_no_file_open() {
     let open: Vec<PathBuf> = targets.filter(|path| path.starts_with(root.path())).collect();
     assert!(open.is_empty(), "{open:#?}");
 }
+
+#[tokio::test]
+async fn a_write_waits_while_a_parent_of_the_directory_has_another_name() {
+    let root = tempfile::tempdir().unwrap();
+    let [parent, moved] = ["parent", "moved"].map(|name| root.path().join(name));
+    let db = Concord::open(config(parent.join("data"))).await.unwrap();
+    db.put("name", "own").await.unwrap();
+    fs::rename(&parent, &moved).unwrap();
+
+    // No segment that exists has room for this value.
+    let put = async { db.put("large", vec![7; 900_000]).await };
+    let rename_back = async {
+        let mut checks = tokio::time::interval(Duration::from_millis(20));
+        while db.readiness().reason().is_none() {
+            checks.tick().await;
+        }
+        fs::rename(&moved, &parent).unwrap();
+    };
+    tokio::join!(put, rename_back).0.unwrap();
+    assert!(fill(&db).await);
+    db.shutdown().await.unwrap();
+    assert_eq!(name_in(&parent.join("data")).await, "own");
+}

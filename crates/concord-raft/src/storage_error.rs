@@ -260,6 +260,11 @@ impl StorageError {
         matches!(self, Self::Full { .. })
     }
 
+    /// Whether a file or its directory was not found.
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
+    }
+
     /// Whether the same call may succeed later without a restart: once there is space again, or fewer open files.
     pub fn passes(&self) -> bool {
         match self {

@@ -243,6 +243,11 @@ impl SnapshotStore {
         Ok(())
     }
 
+    /// Returns whether the directory is gone, for example because a parent was renamed. Blocks.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.names().is_err_and(|error| error.is_missing())
+    }
+
     fn names(&self) -> Result<Vec<String>, StorageError> {
         self.disk
             .list(&self.directory)

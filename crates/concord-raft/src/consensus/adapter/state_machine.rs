@@ -122,15 +122,17 @@ impl Files {
         all.read::<M>(work, view, Yields::Apply, self.store.plan_for(M::size_of(view)))
     }
 
-    /// Runs disk work whose failure openraft treats as fatal. Temporary failures are retried.
+    /// Runs disk work whose failure openraft treats as fatal. Temporary failures are retried, and so is work in a
+    /// directory that was moved away.
     async fn persist<T, F>(&self, work: F) -> Result<T, io::Error>
     where
         T: Send + 'static,
         F: Fn() -> Result<T, StorageError> + Clone + Send + 'static,
     {
         loop {
+            let passes = |error: &StorageError| error.passes() || (error.is_missing() && self.store.is_missing());
             match self.blocking.run(work.clone()).await {
-                Err(error) if error.passes() && self.stop.reason().is_none() => {
+                Err(error) if passes(&error) && self.stop.reason().is_none() => {
                     tracing::warn!(error = error.with_cause(), "a disk operation failed: retrying");
                     // Returns early if the node stops.
                     drop(tokio::time::timeout(RETRY, self.stop.stopped()).await);

@@ -2,17 +2,19 @@
 //! while callers wait.
 
 use std::collections::VecDeque;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, unbounded};
+use parking_lot::Mutex;
 
 use super::segment::{self, Segment, Share};
 use super::state::Shared;
 use super::{Host, LogOptions};
 use crate::ports::Disk;
+use crate::storage::small_file::sync_parent;
 use crate::storage_error::StorageError;
 
 /// How often the creation of a segment is retried while the disk is full.
@@ -34,13 +36,15 @@ const LAST_BYTES: u64 = 64 << 10;
 const CHECK: Duration = Duration::from_millis(100);
 
 /// The location and the settings for new segments.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Maker {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     store_id: u128,
     segment_bytes: u64,
     shared: Arc<Shared>,
+    /// The purged segments that are still to be removed, oldest first.
+    purged: Mutex<VecDeque<PathBuf>>,
 }
 
 impl Maker {
@@ -61,6 +65,7 @@ impl Maker {
             store_id,
             segment_bytes,
             shared,
+            purged: Mutex::default(),
         }
     }
 
@@ -120,21 +125,36 @@ impl Maker {
         }
     }
 
+    /// Returns whether the log is still in its directory.
+    fn is_log_present(&self) -> bool {
+        self.shared.find_segments().is_ok() && self.shared.loss().is_none()
+    }
+
     /// Removes segments, oldest first, and syncs the directory after each. Otherwise a crash could remove a later
-    /// segment and leave an earlier one, which looks like damage.
+    /// segment and leave an earlier one, which looks like damage. For the same reason, the next call first repeats a
+    /// removal that has failed.
     fn remove(&self, segments: Vec<Segment>) {
         let _changing = self.shared.changing_files.lock();
-        for segment in segments {
-            let removed = self
-                .disk
-                .remove(&segment.path)
-                .and_then(|()| self.disk.sync_dir(&self.directory));
-            if let Err(error) = removed {
-                // The removal is retried when the log is next opened and purged further.
-                tracing::warn!(file = %segment.path.display(), %error, "cannot remove a purged log segment");
+        let mut purged = self.purged.lock();
+        purged.extend(segments.into_iter().map(|segment| segment.path));
+        while let Some(path) = purged.front() {
+            if let Err(error) = self.remove_file(path) {
+                tracing::warn!(error = error.with_cause(), "cannot remove a purged log segment");
                 return;
             }
+            purged.pop_front();
         }
+    }
+
+    fn remove_file(&self, path: &Path) -> Result<(), StorageError> {
+        let removed = self.disk.remove(path);
+        // An earlier attempt may have removed the file, and then failed to sync the directory.
+        if let Err(error) = removed.map_err(|error| StorageError::io("remove", path, 0, error))
+            && !(error.is_missing() && self.is_log_present())
+        {
+            return Err(error);
+        }
+        sync_parent(&*self.disk, path)
     }
 }
 
@@ -488,9 +508,10 @@ fn run(maker: &Maker, jobs: &Receiver<Job>, done: &Sender<Result<Segment, Storag
             *segment = Wanted::now(segment.number, 0);
         }
         let made = maker.make(*segment, &mut |filled| todo.pace(filled, maker.shared.used()));
-        // Only a writer that waits learns of a failure. Until then, its cause may pass.
+        // Only a writer that waits learns of a failure. Until then, its cause may pass. A directory that was moved away
+        // may return too.
         if let Err(error) = &made
-            && (error.passes() || !todo.is_urgent)
+            && (error.passes() || error.is_missing() || !todo.is_urgent)
         {
             // The writer has ended, so the segment is not needed.
             let is_over = matches!(error, StorageError::Closed);
@@ -511,7 +532,6 @@ fn run(maker: &Maker, jobs: &Receiver<Job>, done: &Sender<Result<Segment, Storag
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use tracing::{Event, Level, Subscriber};

@@ -116,7 +116,7 @@ impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
                 // openraft treats any failure here as fatal. A full disk is not fatal: reads continue, and space may
                 // become available. Nor is a lost directory: the memory may have the only copy of the state.
                 Err(error)
-                    if (error.passes() || is_missing(&error)) && self.files.stop.reason().is_none() =>
+                    if (error.passes() || error.is_missing()) && self.files.stop.reason().is_none() =>
                 {
                     self.files.store.note_failure(&error);
                     error.with_cause()
@@ -193,10 +193,6 @@ impl<M: Machine> SnapshotBuilder<M> {
             () = tokio::time::sleep(RETRY.max(took * RETRY_PART)) => {}
         }
     }
-}
-
-fn is_missing(error: &StorageError) -> bool {
-    matches!(error, StorageError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
 }
 
 /// The inner error says that the view was taken away.
