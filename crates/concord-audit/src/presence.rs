@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use concord_input::path::FileId;
 
@@ -52,6 +52,31 @@ impl DirLock {
                 fs::metadata(parent)?;
             }
             *self = Self::take(dir)?;
+        }
+        Ok(())
+    }
+}
+
+/// The data directory that contains the log.
+#[derive(Debug)]
+pub(super) struct DataDir {
+    path: PathBuf,
+    identity: Identity,
+}
+
+impl DataDir {
+    pub(super) fn at(path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            path: path.to_owned(),
+            identity: Identity::of(path)?,
+        })
+    }
+
+    /// Checks that the path still leads to this directory. Another store may have taken it.
+    pub(super) fn check(&self) -> io::Result<()> {
+        if self.identity.len_at(&self.path)?.is_none() {
+            let reason = "the data directory was deleted, moved or replaced";
+            return Err(io::Error::new(io::ErrorKind::NotFound, reason));
         }
         Ok(())
     }

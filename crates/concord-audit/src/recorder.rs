@@ -31,7 +31,7 @@ use super::event::Audited;
 use super::operation::TURNED_AWAY;
 use super::origin::{self, Origin};
 use super::outcome::{RequestError, Unrecorded};
-use super::presence::DirLock;
+use super::presence::{DataDir, DirLock};
 use super::reader::LogFiles;
 use super::recover;
 use super::refusals::{Refusal, Room};
@@ -146,11 +146,18 @@ impl Recorder {
     /// Opens the log and starts the thread that writes it. Blocks.
     pub fn open(config: &AuditConfig, data_dir: &Path, node: NodeId) -> Result<Self, AuditOpenError> {
         let dir = config.dir.clone().unwrap_or_else(|| data_dir.join("audit"));
-        Self::start(config, dir.clone(), node, Box::new(OsDisk))
+        let data_dir = dir.starts_with(data_dir).then_some(data_dir);
+        Self::start_in(data_dir, config, dir.clone(), node, Box::new(OsDisk))
             .map_err(|source| AuditOpenError { dir, source })
     }
 
-    pub(super) fn start(
+    #[cfg(test)]
+    pub(super) fn start(config: &AuditConfig, dir: PathBuf, node: NodeId, disk: Box<dyn Disk>) -> std::io::Result<Self> {
+        Self::start_in(None, config, dir, node, disk)
+    }
+
+    fn start_in(
+        data_dir: Option<&Path>,
         config: &AuditConfig,
         dir: PathBuf,
         node: NodeId,
@@ -184,6 +191,7 @@ impl Recorder {
             opening: found.opening,
             next_file: found.next_file,
             lock,
+            data_dir: data_dir.map(DataDir::at).transpose()?,
         })?;
         let thread = thread::Builder::new()
             .name("concord-audit".to_owned())

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant, SystemTime};
 use super::disk::{Appender, Disk};
 use super::files::{self, Head};
 use super::line::{Chain, FORMAT, Kind};
-use super::presence::{DirLock, Finished, Identity};
+use super::presence::{DataDir, DirLock, Finished, Identity};
 use super::queue::{Backlog, Item, Waiter};
 use super::recover::Opening;
 use super::status::Shared;
@@ -67,6 +67,7 @@ pub(super) struct Writer {
     finished: Finished,
     finished_checked_at: Instant,
     lock: DirLock,
+    data_dir: Option<DataDir>,
 }
 
 /// The initial state of a writer.
@@ -79,6 +80,8 @@ pub(super) struct Begin {
     pub(super) opening: Opening,
     pub(super) next_file: u64,
     pub(super) lock: DirLock,
+    /// `None` if the log is outside of it.
+    pub(super) data_dir: Option<DataDir>,
 }
 
 impl Writer {
@@ -106,6 +109,7 @@ impl Writer {
             head_written_at: now,
             retained_at: now,
             lock: begin.lock,
+            data_dir: begin.data_dir,
         };
         match writer.open_first_file() {
             Ok(()) => writer.retain(),
@@ -170,6 +174,7 @@ impl Writer {
 
     /// Does everything that is due now.
     fn round(&mut self, is_last: bool) -> io::Result<()> {
+        self.check_data_dir()?;
         // A failure ends only with a write that succeeds, even if no line waits.
         let is_probe = self.shared.take_probe() || self.shared.is_failing();
         self.write_backlog()?;
@@ -202,6 +207,11 @@ impl Writer {
             self.retain();
         }
         Ok(())
+    }
+
+    /// Keeps the writer from the files of another store. It continues when its own directory is back.
+    fn check_data_dir(&self) -> io::Result<()> {
+        self.data_dir.as_ref().map_or(Ok(()), DataDir::check)
     }
 
     /// Writes the backlog in as few calls as possible, and removes the written items.
@@ -336,6 +346,7 @@ impl Writer {
     }
 
     fn open_file(&mut self, now: u64) -> io::Result<()> {
+        self.check_data_dir()?;
         self.lock.renew(&self.dir)?;
         let number = self.next_file;
         let mut file = self
@@ -416,6 +427,7 @@ impl Writer {
         else {
             return Ok(());
         };
+        self.check_data_dir()?;
         files::write_head(&self.dir, &self.chain.log, head)?;
         self.head_seq = Some(head.seq);
         Ok(())

@@ -158,3 +158,31 @@ async fn only_the_newest_file_may_be_empty() {
     fs::write(files::path_of(dir.path(), 3), "").unwrap();
     assert!(!verify(dir.path(), &strict()).intact);
 }
+
+#[cfg(unix)]
+#[tokio::test]
+async fn the_log_of_a_store_that_has_taken_the_path_stays_as_it_is() {
+    let root = tempdir().unwrap();
+    let [data, moved, other] = ["data", "moved", "other"].map(|name| root.path().join(name));
+    let dir = data.join("audit");
+    written(&other.join("audit"), &strict(), 1).await;
+    let recorder = Recorder::open(&strict(), &data, NodeId::new(7)).unwrap();
+    record(&recorder, "before").await.unwrap();
+    recorder.probe(TIMEOUT).await;
+    fs::rename(&data, &moved).unwrap();
+    fs::rename(&other, &data).unwrap();
+    let contents = || (files::list(&dir).unwrap(), fs::read(dir.join("head.json")).unwrap());
+    let before = contents();
+
+    record(&recorder, "meanwhile").await.unwrap_err();
+    assert!(recorder.probe(TIMEOUT).await.failure.is_some());
+    assert_eq!(contents(), before);
+    assert!(verify(&dir, &strict()).intact);
+
+    fs::rename(&data, &other).unwrap();
+    fs::rename(&moved, &data).unwrap();
+    wait_for_recovery(&recorder).await;
+    recorder.close().await;
+    assert_eq!(keys_in(&dir), ["before", "meanwhile"]);
+    assert!(verify(&dir, &strict()).intact);
+}
