@@ -28,6 +28,8 @@ pub(super) struct Fence {
     looked_at_ms: AtomicU64,
     /// Whether the last look has found the sign of this node.
     had_sign: AtomicBool,
+    /// Whether this node has removed its sign itself.
+    has_left: AtomicBool,
     is_lost: AtomicBool,
     /// Whether users delete the directory without stopping the node, because they have not started it.
     may_outlive_directory: bool,
@@ -77,7 +79,8 @@ impl Fence {
         }
         let has_sign = matches!(finding, Finding::Unchanged | Finding::Asked);
         // During a pause, another view may have taken over, written, and removed its own sign again.
-        let may_have_run = had_sign && !has_sign && is_late && presence.has_directory();
+        let is_sign_gone = had_sign && !has_sign && !self.has_left.load(SeqCst);
+        let may_have_run = is_sign_gone && is_late && presence.has_directory();
         if (finding == Finding::TakenOver || may_have_run) && !self.is_lost.swap(true, SeqCst) {
             tracing::error!(
                 file = presence::NAME,
@@ -90,6 +93,14 @@ impl Fence {
             Finding::TakenOver
         } else {
             finding
+        }
+    }
+
+    /// Removes the sign of a node that has stopped. Blocks.
+    pub(super) fn leave(&self) {
+        self.has_left.store(true, SeqCst);
+        if let Some(presence) = self.presence.get() {
+            presence.remove();
         }
     }
 
@@ -231,6 +242,20 @@ impl DiskFile for FencedFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_late_look_after_the_stop_reports_no_takeover() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::write(root.path().join("identity"), "").unwrap();
+        let fence = Fence::default();
+        fence
+            .presence
+            .get_or_init(|| Presence::create(root.path(), false).unwrap());
+        assert_eq!(fence.look(), Finding::Unchanged);
+        fence.leave();
+        fence.looked_at_ms.store(0, SeqCst);
+        assert_eq!(fence.look(), Finding::Missing);
+    }
 
     #[test]
     fn a_sign_that_has_gone_during_a_pause_ends_all_writes() {

@@ -229,9 +229,7 @@ impl Keeper {
             kept.record.is_running &= self.is_command || !is_orderly;
             self.refresh(&mut kept, node);
         }
-        if let Some(presence) = self.fence.presence.get() {
-            presence.remove();
-        }
+        self.fence.leave();
     }
 
     /// Stops a node whose directory another view has taken over: its next write fails.
