@@ -24,7 +24,6 @@ const GROWTH_BYTES: u64 = 1 << 20;
 /// How large a state a disk can hold. A later variant holds more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[doc(hidden)]
-#[non_exhaustive]
 pub enum Room {
     /// The disk is full, and no snapshot can change that.
     Nothing,

@@ -1,6 +1,6 @@
 //! Clusters with unequal disks, on which other files come and go. Two rules are checked:
 //!
-//! - The history is shortened only if a majority was short, and a write waited.
+//! - The history is shortened only if a majority was full or long absent, and a write waited.
 //! - All members recover once the data is deleted, and have every acknowledged write (I5, I13).
 //!
 //! `CONCORD_SIM_DISK_SEEDS=n` runs `n` random histories.
@@ -15,7 +15,7 @@ use concord_checks::random::Random;
 use concord_kv::{Concord, Error};
 use tokio::time::sleep;
 
-use self::cluster::{Cluster, SECOND};
+use self::cluster::{Cluster, RESTART_TIME, SECOND};
 use crate::workload::replica;
 
 const LARGE_MIB: u64 = 500;
@@ -133,6 +133,108 @@ async fn a_member_that_is_too_small_waits_and_returns_when_the_state_fits() {
     assert!(cluster.db(2).get("small").await.unwrap().is_some());
     assert_eq!(cluster.compactions(), 0);
     cluster.end().await;
+}
+
+/// Finds the planted bug `history-gives-way-for-one-full-disk`.
+pub(crate) fn overwrite_beside_one_small_disk(seed: u64) {
+    crate::world::new_runtime(seed).block_on(async {
+        let mut cluster = Cluster::new(seed, &[LARGE_MIB, LARGE_MIB, 20]).await;
+        for number in 0..150 {
+            cluster.put(0, number % 5).await.unwrap();
+            sleep(SECOND / 10).await;
+        }
+        assert!(!replica(&cluster.db(2)).status().is_ready());
+        assert_eq!(cluster.compactions(), 0);
+        cluster.end().await;
+    });
+}
+
+#[test]
+fn one_full_disk_of_three_is_not_ready_and_costs_no_history() {
+    overwrite_beside_one_small_disk(5);
+}
+
+/// Finds the planted bug `history-stays-with-a-voter-away`.
+pub(crate) fn overwrite_with_a_voter_away(seed: u64) {
+    crate::world::new_runtime(seed).block_on(async {
+        let mut cluster = Cluster::new(seed, &[LARGE_MIB, 20, LARGE_MIB]).await;
+        // A leader with a full disk hands over. Its successor must know how long the voter has been away.
+        cluster.stop(2).await;
+        sleep(SECOND * 3).await;
+        let small = replica(&cluster.db(1));
+        small.transfer_leadership(Some(small.status().node_id)).await.unwrap();
+        sleep(RESTART_TIME + SECOND * 5).await;
+        for number in 0..250 {
+            cluster.put(0, number % 5).await.unwrap();
+        }
+        assert!(cluster.compactions() > 0);
+        cluster.start(2).await;
+        cluster.until_whole().await;
+        cluster.end().await;
+    });
+}
+
+#[test]
+fn history_gives_way_while_a_voter_is_away() {
+    overwrite_with_a_voter_away(6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quick_restart_beside_a_full_disk_costs_no_history() {
+    let mut cluster = Cluster::new(7, &[LARGE_MIB, 20, LARGE_MIB]).await;
+    while !replica(&cluster.db(1)).is_disk_full() {
+        cluster.put(0, 0).await.unwrap();
+        sleep(SECOND).await;
+        if replica(&cluster.db(1)).is_disk_full() {
+            sleep(SECOND * 5).await;
+        }
+    }
+    cluster.stop(2).await;
+    sleep(SECOND * 8).await;
+    let refused = cluster.put(0, 0).await.unwrap_err();
+    assert!(refused.message().contains("does not answer"), "{refused}");
+    assert!(replica(&cluster.db(1)).status().is_ready());
+    cluster.start(2).await;
+    sleep(SECOND * 10).await;
+    cluster.put(0, 0).await.unwrap();
+    assert!(!replica(&cluster.db(1)).status().is_ready());
+    assert_eq!(cluster.compactions(), 0);
+    cluster.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_writes_only_to_ready_nodes_always_finds_one() {
+    for disks_mib in [&[20][..], &[20, 20, 20]] {
+        let mut cluster = Cluster::new(8, disks_mib).await;
+        for number in 0..150 {
+            let is_ready = |node: &usize| replica(&cluster.db(*node)).status().is_ready();
+            let ready = (0..disks_mib.len()).find(is_ready).expect("a node is ready");
+            cluster.put(ready, number % 5).await.unwrap();
+            sleep(SECOND / 2).await;
+        }
+        assert!(cluster.compactions() > 0);
+        cluster.end().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_just_after_space_has_returned_succeeds_and_costs_no_history() {
+    for (members, left_bytes) in [(1, 4 << 20), (3, 4 << 20), (1, 0), (3, 0)] {
+        let mut cluster = Cluster::new(9, &vec![LARGE_MIB; members]).await;
+        for number in 0..70 {
+            cluster.put(0, number % 2).await.unwrap();
+        }
+        (0..members).for_each(|number| cluster.add_other_file(number, left_bytes));
+        while !replica(&cluster.db(0)).is_disk_full() {
+            cluster.put(0, 0).await.unwrap();
+        }
+        sleep(SECOND * 5 + SECOND / 3).await;
+        (0..members).for_each(|number| cluster.remove_other_file(number));
+        cluster.put(0, 0).await.unwrap();
+        cluster.until_whole().await;
+        assert_eq!(cluster.compactions(), 0, "{members} members, {left_bytes} bytes");
+        cluster.end().await;
+    }
 }
 
 /// Runs one random history, and returns how often the history was shortened.

@@ -58,20 +58,30 @@ struct Found {
     reason: String,
 }
 
+/// Runs one seed of the scenario that can find the mutant. Returns the violation.
+fn run(mutant: &Mutant, seed: u64) -> Result<(), String> {
+    let Some(separate) = mutant.scenario else {
+        return scenario::run(Plan::from_seed(seed)).map(drop).map_err(|violation| violation.reason);
+    };
+    panics::watch();
+    // The hook records the panic.
+    drop(std::panic::catch_unwind(|| separate(seed)));
+    panics::check()
+}
+
 /// Runs one seed with the mutant, and returns the violation that it causes.
 fn violation(mutant: &Mutant, seed: u64) -> Option<String> {
-    let plan = Plan::from_seed(seed);
     plant(mutant.name);
     panics::expect(true);
-    let outcome = scenario::run(plan.clone());
+    let outcome = run(mutant, seed);
     panics::expect(false);
     plant("");
     let violation = outcome.err()?;
     // A seed that also fails without the mutant proves nothing.
-    if let Err(violation) = scenario::run(plan) {
-        panic!("without the mutant {}: {violation}", mutant.name);
+    if let Err(violation) = run(mutant, seed) {
+        panic!("seed {seed}, without the mutant {}: {violation}", mutant.name);
     }
-    Some(violation.reason)
+    Some(violation)
 }
 
 /// Runs seeds until one violates an invariant.

@@ -65,7 +65,7 @@ fn report(node: NodeId, room: Room) -> DiskReport {
         Room::Free => None,
         Room::AfterSnapshot => Some(STORED_AFTER_SNAPSHOT),
         Room::Upto(bytes) => Some(bytes),
-        Room::Nothing | _ => Some(0),
+        Room::Nothing => Some(0),
     };
     DiskReport::Voter { node, room_bytes }
 }

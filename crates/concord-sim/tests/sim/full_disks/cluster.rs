@@ -22,6 +22,8 @@ use crate::workload::replica;
 
 const MIB: u64 = 1 << 20;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
+/// A shorter absence of a voter costs no history.
+pub(super) const RESTART_TIME: Duration = Duration::from_secs(15);
 /// How often the network delivers, and the nodes are looked at.
 const TICK_MS: u64 = 2;
 
@@ -31,6 +33,8 @@ struct Seen {
     nodes: BTreeMap<usize, Concord>,
     /// When the disk of each node was last full.
     full_at: BTreeMap<usize, Instant>,
+    /// Since when each absent node has been stopped.
+    stopped_at: BTreeMap<usize, Instant>,
     /// Until when a write may wait.
     writes_until: Option<Instant>,
     /// The history up to here may be missing.
@@ -40,7 +44,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// History is shortened only if a majority was short, and only for a write.
+    /// History is shortened only if a majority was full or long absent, and only for a write.
     fn look(&mut self, members: usize) {
         let now = Instant::now();
         for (number, db) in &self.nodes {
@@ -56,7 +60,8 @@ impl Seen {
             self.compactions += 1;
             let full = self.full_at.values().filter(|at| now - **at < SECOND).count();
             let is_awaited = self.writes_until.is_some_and(|until| now < until + SECOND);
-            if full * 2 <= members || !is_awaited {
+            let absent = self.stopped_at.values().filter(|at| now - **at >= RESTART_TIME).count();
+            if (full + absent) * 2 <= members || !is_awaited {
                 self.violation = Some(format!(
                     "node {number} compacted {compacted} with {full} full disks; a write waited: {is_awaited}"
                 ));
@@ -131,10 +136,13 @@ impl Cluster {
         };
         let db = process.open(Config::at(ROOT).peers(peers)).await.unwrap();
         self.seen.lock().nodes.insert(number, db);
+        self.seen.lock().stopped_at.remove(&number);
     }
 
     pub(super) async fn stop(&self, number: usize) {
         let db = self.seen.lock().nodes.remove(&number).unwrap();
+        // The last answer to a heartbeat is slightly older.
+        self.seen.lock().stopped_at.insert(number, Instant::now() - SECOND / 2);
         db.shutdown().await.unwrap();
         self.network.detach(number);
     }

@@ -9,6 +9,8 @@ pub(super) struct Mutant {
     pub(super) origin: &'static str,
     /// Whether `cargo xtask sim` without options searches for it.
     pub(super) is_quick: bool,
+    /// Runs a seed of a separate scenario, which panics at a violation. `None`: the runs of a campaign find the bug.
+    pub(super) scenario: Option<fn(u64)>,
 }
 
 const fn mutant(name: &'static str, breaks: &'static str, origin: &'static str) -> Mutant {
@@ -17,6 +19,7 @@ const fn mutant(name: &'static str, breaks: &'static str, origin: &'static str) 
         breaks,
         origin,
         is_quick: false,
+        scenario: None,
     }
 }
 
@@ -28,11 +31,35 @@ const fn quick(name: &'static str, breaks: &'static str, origin: &'static str) -
     }
 }
 
+/// A mutant in code that no run of a campaign executes.
+const fn in_scenario(scenario: fn(u64), mutant: Mutant) -> Mutant {
+    Mutant {
+        scenario: Some(scenario),
+        ..mutant
+    }
+}
+
 pub(super) const MUTANTS: &[Mutant] = &[
     quick(
         "log-acknowledges-before-sync",
         "entries are acknowledged before they are synced",
         "etcd #14370",
+    ),
+    in_scenario(
+        crate::full_disks::overwrite_beside_one_small_disk,
+        mutant(
+            "history-gives-way-for-one-full-disk",
+            "one full disk of three shortens the history of all nodes",
+            "Concord 0.9",
+        ),
+    ),
+    in_scenario(
+        crate::full_disks::overwrite_with_a_voter_away,
+        mutant(
+            "history-stays-with-a-voter-away",
+            "one full disk and one stopped voter end all writes, although less history would fit",
+            "Concord 0.10",
+        ),
     ),
     mutant(
         "vote-is-not-synced",
