@@ -152,7 +152,12 @@ impl Recorder {
     }
 
     #[cfg(test)]
-    pub(super) fn start(config: &AuditConfig, dir: PathBuf, node: NodeId, disk: Box<dyn Disk>) -> std::io::Result<Self> {
+    pub(super) fn start(
+        config: &AuditConfig,
+        dir: PathBuf,
+        node: NodeId,
+        disk: Box<dyn Disk>,
+    ) -> std::io::Result<Self> {
         Self::start_in(None, config, dir, node, disk)
     }
 

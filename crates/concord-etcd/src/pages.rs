@@ -203,7 +203,9 @@ mod tests {
         let db = Concord::open(Config::temporary()).await.unwrap();
         let mut status = db.service().node().status();
         db.shutdown().await.unwrap();
-        let unhealthy = |status: &NodeStatus, is_local| problem(status, is_local, "reason".to_owned()).unwrap_or_default();
+        let unhealthy = |status: &NodeStatus, is_local| {
+            problem(status, is_local, "reason".to_owned()).unwrap_or_default()
+        };
         status.disk_full = true;
         status.leader = Some(status.node_id);
         assert_eq!(unhealthy(&status, false), "");

@@ -103,6 +103,11 @@ pub(super) const PARTS: &[Part] = &[
     part("upgrade", "system-tests/upgrade_test.py OLD NEW", "python3"),
     part("memory", "system-tests/memory_test.py NEW", "python3 minio"),
     part(
+        "small-disks",
+        "system-tests/small_disks_test.py NEW",
+        "python3 unshare mount mkfs.ext4 haproxy",
+    ),
+    part(
         "archive",
         "system-tests/archive_test.py NEW",
         "python3 weed rclone",

@@ -171,7 +171,12 @@ async fn the_log_of_a_store_that_has_taken_the_path_stays_as_it_is() {
     recorder.probe(TIMEOUT).await;
     fs::rename(&data, &moved).unwrap();
     fs::rename(&other, &data).unwrap();
-    let contents = || (files::list(&dir).unwrap(), fs::read(dir.join("head.json")).unwrap());
+    let contents = || {
+        (
+            files::list(&dir).unwrap(),
+            fs::read(dir.join("head.json")).unwrap(),
+        )
+    };
     let before = contents();
 
     record(&recorder, "meanwhile").await.unwrap_err();

@@ -187,7 +187,12 @@ impl Disks {
         // Space may have returned just before the write.
         let mut looks = self.look.subscribe();
         let current = looks.wait_for(|look| look.shortage.is_none() || look.as_of > Some(asked_at));
-        timeout_at(deadline, current).await.ok()?.ok()?.shortage.as_ref()?;
+        timeout_at(deadline, current)
+            .await
+            .ok()?
+            .ok()?
+            .shortage
+            .as_ref()?;
         let (revision, is_reported) = {
             let view = &node.read(ReadConsistency::Strong, deadline).await.ok()?.view;
             if !node.leads() || view.is_compacting() {
@@ -290,7 +295,9 @@ fn look_at(node: &Node<Store>, view: &ReadView, space: Option<DiskSpace>) -> Loo
         None if status.disk_full => (Room::AfterSnapshot, None),
         None => (Room::Free, Some(Instant::now())),
     };
-    let report = has_reports(view).then(|| correction(view, &status, room)).flatten();
+    let report = has_reports(view)
+        .then(|| correction(view, &status, room))
+        .flatten();
     let reported = match report {
         _ if !has_reports(view) => Reported::Never,
         Some(_) if reported_room(view, status.node_id) == Room::Free => Reported::NotYet,
@@ -301,7 +308,11 @@ fn look_at(node: &Node<Store>, view: &ReadView, space: Option<DiskSpace>) -> Loo
         None => space.map(|space| space.free_bytes),
     };
     let rests_on_reports = view.full_disks().any(|(id, _)| id != status.node_id);
-    let delay = if rests_on_reports { REPORT_DELAY } else { Duration::ZERO };
+    let delay = if rests_on_reports {
+        REPORT_DELAY
+    } else {
+        Duration::ZERO
+    };
     Look {
         own_id: Some(status.node_id),
         own: DiskState::of(room, free_bytes, reported),

@@ -153,7 +153,10 @@ impl<M: Machine> Node<M> {
         let is_blocked = inner.log.blocked_at_free_bytes() >= Some(outdated_below);
         let (free_bytes, room) = match is_blocked {
             true => (0, Room::Nothing),
-            false => (free_bytes, inner.room(counted(&self.published().view), free_bytes, total_bytes)),
+            false => (
+                free_bytes,
+                inner.room(counted(&self.published().view), free_bytes, total_bytes),
+            ),
         };
         Some(DiskSpace {
             measured_at,

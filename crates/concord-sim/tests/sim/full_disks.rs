@@ -161,8 +161,11 @@ pub(crate) fn overwrite_with_a_voter_away(seed: u64) {
         // A leader with a full disk hands over. Its successor must know how long the voter has been away.
         cluster.stop(2).await;
         sleep(SECOND * 3).await;
-        let small = replica(&cluster.db(1));
-        small.transfer_leadership(Some(small.status().node_id)).await.unwrap();
+        let small = replica(&cluster.db(1)).clone();
+        small
+            .transfer_leadership(Some(small.status().node_id))
+            .await
+            .unwrap();
         sleep(RESTART_TIME + SECOND * 5).await;
         for number in 0..250 {
             cluster.put(0, number % 5).await.unwrap();

@@ -61,7 +61,9 @@ struct Found {
 /// Runs one seed of the scenario that can find the mutant. Returns the violation.
 fn run(mutant: &Mutant, seed: u64) -> Result<(), String> {
     let Some(separate) = mutant.scenario else {
-        return scenario::run(Plan::from_seed(seed)).map(drop).map_err(|violation| violation.reason);
+        return scenario::run(Plan::from_seed(seed))
+            .map(drop)
+            .map_err(|violation| violation.reason);
     };
     panics::watch();
     // The hook records the panic.

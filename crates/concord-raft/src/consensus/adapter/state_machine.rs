@@ -130,7 +130,8 @@ impl Files {
         F: Fn() -> Result<T, StorageError> + Clone + Send + 'static,
     {
         loop {
-            let passes = |error: &StorageError| error.passes() || (error.is_missing() && self.store.is_missing());
+            let passes =
+                |error: &StorageError| error.passes() || (error.is_missing() && self.store.is_missing());
             match self.blocking.run(work.clone()).await {
                 Err(error) if passes(&error) && self.stop.reason().is_none() => {
                     tracing::warn!(error = error.with_cause(), "a disk operation failed: retrying");

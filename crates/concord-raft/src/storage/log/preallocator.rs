@@ -92,7 +92,9 @@ impl Maker {
         if made.is_ok() {
             self.shared.note_ready(bytes);
         }
-        self.note_blocked(matches!(wanted.need, Need::Now) && made.as_ref().is_err_and(StorageError::is_full));
+        self.note_blocked(
+            matches!(wanted.need, Need::Now) && made.as_ref().is_err_and(StorageError::is_full),
+        );
         match (&made, wanted.need) {
             (Err(error), _) if error.is_full() => self.shared.note_space(Some(error)),
             (Ok(_), Need::Ahead { .. }) => self.shared.note_space(None),

@@ -60,7 +60,11 @@ impl Seen {
             self.compactions += 1;
             let full = self.full_at.values().filter(|at| now - **at < SECOND).count();
             let is_awaited = self.writes_until.is_some_and(|until| now < until + SECOND);
-            let absent = self.stopped_at.values().filter(|at| now - **at >= RESTART_TIME).count();
+            let absent = self
+                .stopped_at
+                .values()
+                .filter(|at| now - **at >= RESTART_TIME)
+                .count();
             if (full + absent) * 2 <= members || !is_awaited {
                 self.violation = Some(format!(
                     "node {number} compacted {compacted} with {full} full disks; a write waited: {is_awaited}"
@@ -142,7 +146,10 @@ impl Cluster {
     pub(super) async fn stop(&self, number: usize) {
         let db = self.seen.lock().nodes.remove(&number).unwrap();
         // The last answer to a heartbeat is slightly older.
-        self.seen.lock().stopped_at.insert(number, Instant::now() - SECOND / 2);
+        self.seen
+            .lock()
+            .stopped_at
+            .insert(number, Instant::now() - SECOND / 2);
         db.shutdown().await.unwrap();
         self.network.detach(number);
     }

@@ -1,0 +1,1 @@
+"""The cases of `small_disks_test.py`."""
