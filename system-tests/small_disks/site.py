@@ -130,7 +130,7 @@ class Site(contextlib.AbstractContextManager["Site"]):
         # Root could use reserved blocks, which the free space does not show.
         subprocess.run(["mkfs.ext4", "-q", "-m", "0", image], check=True)
         subprocess.run(["mount", "-o", "loop", image, mount], check=True)
-        self.stack.callback(subprocess.run, ["umount", mount], check=True)
+        self.stack.callback(subprocess.check_call, ["umount", str(mount)])
         return mount
 
     def spawn(self, name: str, command: list[str]) -> subprocess.Popen[bytes]:

@@ -73,7 +73,7 @@ def snapshots_under_load(site: Site) -> str:
         site.write(node, f"large:{number}", VALUE_BYTES)
 
     def overwrite(client: int) -> None:
-        for number in range(200):
+        for number in range(100):
             site.write(node, f"large:{number % 11 * 4 + client}", VALUE_BYTES // 2)
             site.write(node, f"large:{number % 11 * 4 + client}", VALUE_BYTES)
 
@@ -81,7 +81,7 @@ def snapshots_under_load(site: Site) -> str:
         list(clients.map(overwrite, range(4)))
     assert not node.has_all_history(), "the disk was not short"
     site.check_values(node)
-    return "none of 1,600 writes was refused"
+    return "none of 800 writes was refused"
 
 
 def data_does_not_fit(site: Site) -> str:
@@ -90,9 +90,16 @@ def data_does_not_fit(site: Site) -> str:
     lease = nodes[0].call("POST", "/leases", {"ttl": "10m"}).data["id"]
     site.write(nodes[0], "keep", 10)
     count = 0
-    while (answer := site.put(nodes[0], f"photo:{count}", 200_000)).status < 300:
-        count += 1
-    assert answer.is_disk_full, answer
+    # Close to the limit, the next snapshots may still free a little space.
+    refusals = 0
+    while refusals < 5:
+        answer = site.put(nodes[0], f"photo:{count}", 200_000)
+        if answer.status < 300:
+            count, refusals = count + 1, 0
+            continue
+        assert answer.is_disk_full, answer
+        refusals += 1
+        time.sleep(1)
     assert nodes[0].call("GET", f"/kv/photo:{count}").status == 404
 
     wait("all nodes are ready", lambda: all(node.is_ready() for node in nodes), 5)

@@ -164,7 +164,9 @@ async fn a_node_changes_no_file_of_a_store_that_has_taken_its_path() {
     fs::rename(&other, &data).unwrap();
     let before = files(&data);
 
-    assert!(!fill(&db).await);
+    // It needs a new segment, and so waits for the directory.
+    let large = db.put("large", vec![7; 900_000]).timeout(Duration::from_secs(3));
+    assert!(large.await.is_err());
     assert!(db.backups().create().await.is_err());
     drop(db.shutdown().await);
     assert!(files(&data) == before);

@@ -99,8 +99,8 @@ struct Inner<M: Machine> {
     /// Becomes true when proposals and reads must end.
     quit: watch::Sender<bool>,
     log: LogHandle,
-    /// See [`Node::set_disk_shortage`].
-    is_short_of_disks: AtomicBool,
+    /// See [`Node::stay_ready_if_full`].
+    stays_ready_if_full: AtomicBool,
     lone_writes: lone_write::LoneWrites,
     lost_files: tokio::sync::Mutex<lost_files::LostFiles>,
     unread: Option<committed::Unread>,
@@ -209,7 +209,7 @@ impl<M: Machine> Node<M> {
                 server,
                 quit,
                 log: started.log,
-                is_short_of_disks: AtomicBool::new(false),
+                stays_ready_if_full: AtomicBool::new(false),
                 lost_files,
                 unread: kept_bytes.map(committed::Unread::all),
                 clients: Mutex::new(clients),

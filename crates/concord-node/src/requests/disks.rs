@@ -20,17 +20,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use concord_core::facts::Space;
-use concord_core::ids::{NodeId, Timestamp};
+use concord_core::ids::Timestamp;
 use concord_core::request::Request;
 use concord_core::settings::DiskReport;
 use concord_core::view::{ReadView, StoreSize};
-use concord_core::{Command, MachineVersion, Store};
+use concord_core::{Command, Store};
 use concord_raft::node::{DiskSpace, Node, Room};
 use concord_raft::{NodeStatus, ReadConsistency};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use self::own::{DiskState, Reported, correction, reported_room};
+use self::own::{DiskState, Reported, correction, has_reports, reported_room};
 use self::reserve::Reserve;
 use self::shortage::{Remedy, Shortage, VoterDisk};
 use crate::error::{Error, ErrorKind};
@@ -80,10 +80,11 @@ pub(crate) fn compacted_ms_ago(view: &ReadView, now: Timestamp) -> Option<u64> {
 /// The result of one look at the disks. It is empty while none is full.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Look {
-    own_id: Option<NodeId>,
     own: DiskState,
     /// The last valid measurement of this node's disk, while that is full.
     space: Option<DiskSpace>,
+    /// Whether that disk is full, and no report of it is pending. Other disks that filled with it are then known too.
+    is_reported_full: bool,
     shortage: Option<Shortage>,
     /// What this node must correct in the reports.
     report: Option<DiskReport>,
@@ -97,7 +98,7 @@ pub(crate) struct Disks {
     look: watch::Sender<Look>,
     /// Whether the last look has found a shortage. Checked for every write.
     is_short: AtomicBool,
-    /// Says that a write waits, and that less history would let it succeed.
+    /// Says that a write waits, and that less history may let it succeed.
     demand: Notify,
     /// Locked while this node decides about a compaction.
     compacting: Mutex<()>,
@@ -145,7 +146,7 @@ impl Disks {
         Ok(())
     }
 
-    /// Returns whether a write has a reason to wait. Demands a compaction if that is the reason.
+    /// Returns whether a write has a reason to wait. Asks the leader for a compaction if that may help.
     fn may_get_room(&self, node: &Node<Store>, arrived_at: Instant) -> bool {
         let look = self.look.borrow();
         let size = node.published().view.size();
@@ -154,7 +155,8 @@ impl Disks {
             None if look.own == DiskState::Rejects => Remedy::Reject,
             None => Remedy::Wait,
         };
-        if let Remedy::Compact { .. } = remedy {
+        // The leader is asked early, so that it can decide by its first measurement after a snapshot.
+        if look.shortage.is_some() && remedy != Remedy::Reject {
             self.demand.notify_one();
         }
         remedy != Remedy::Reject || look.as_of <= Some(arrived_at)
@@ -162,8 +164,7 @@ impl Disks {
 
     /// Names the voters that lack space, if those with space are no majority.
     pub(crate) fn shortage(&self) -> Option<String> {
-        let look = self.look.borrow();
-        Some(look.shortage.as_ref()?.describe(look.own_id?))
+        Some(self.look.borrow().shortage.as_ref()?.cause.clone())
     }
 
     /// Returns the warnings for the status.
@@ -187,18 +188,13 @@ impl Disks {
         // Space may have returned just before the write.
         let mut looks = self.look.subscribe();
         let current = looks.wait_for(|look| look.shortage.is_none() || look.as_of > Some(asked_at));
-        timeout_at(deadline, current)
-            .await
-            .ok()?
-            .ok()?
-            .shortage
-            .as_ref()?;
+        let space = timeout_at(deadline, current).await.ok()?.ok()?.space;
         let (revision, is_reported) = {
             let view = &node.read(ReadConsistency::Strong, deadline).await.ok()?.view;
             if !node.leads() || view.is_compacting() {
                 return None;
             }
-            let shortage = look_at(node, view, self.look.borrow().space).shortage?;
+            let shortage = look_at(node, view, space).shortage?;
             let remedy = shortage.remedy(view.size().data_bytes, view.size().history_bytes);
             let Remedy::Compact { history_bytes } = remedy else {
                 return None;
@@ -251,10 +247,11 @@ impl Disks {
 
     fn publish(&self, node: &Node<Store>, look: Look) {
         let is_short = look.shortage.is_some();
+        // Without a ready node, a load balancer passes no read, no delete, and no write for which the history gives way.
+        node.stay_ready_if_full(is_short || !look.is_reported_full);
         self.look
             .send_if_modified(|last| std::mem::replace(last, look) != *last);
         self.is_short.store(is_short, Ordering::Release);
-        node.set_disk_shortage(is_short);
     }
 
     async fn keep_reporting(&self, node: &Node<Store>) {
@@ -283,10 +280,6 @@ impl Disks {
     }
 }
 
-fn has_reports(view: &ReadView) -> bool {
-    view.version().version >= MachineVersion::TENTH
-}
-
 fn look_at(node: &Node<Store>, view: &ReadView, space: Option<DiskSpace>) -> Look {
     let status = node.status();
     let space = if status.disk_full { space } else { None };
@@ -295,30 +288,21 @@ fn look_at(node: &Node<Store>, view: &ReadView, space: Option<DiskSpace>) -> Loo
         None if status.disk_full => (Room::AfterSnapshot, None),
         None => (Room::Free, Some(Instant::now())),
     };
-    let report = has_reports(view)
-        .then(|| correction(view, &status, room))
-        .flatten();
-    let reported = match report {
-        _ if !has_reports(view) => Reported::Never,
-        Some(_) if reported_room(view, status.node_id) == Room::Free => Reported::NotYet,
-        Some(_) | None => Reported::Yes,
-    };
     let free_bytes = match status.disk_stalled_ms {
         Some(_) => Some(0),
         None => space.map(|space| space.free_bytes),
     };
-    let rests_on_reports = view.full_disks().any(|(id, _)| id != status.node_id);
-    let delay = if rests_on_reports {
-        REPORT_DELAY
-    } else {
-        Duration::ZERO
+    let reported = Reported::of(view, &status);
+    let delay = match view.full_disks().any(|(id, _)| id != status.node_id) {
+        true => REPORT_DELAY,
+        false => Duration::ZERO,
     };
     Look {
-        own_id: Some(status.node_id),
         own: DiskState::of(room, free_bytes, reported),
+        is_reported_full: status.disk_full && reported != Reported::NotYet,
         space,
         shortage: shortage_of(node, view, &status, room),
-        report,
+        report: correction(view, &status, room),
         as_of: measured_at.and_then(|at| at.checked_sub(delay)),
     }
 }
@@ -333,5 +317,5 @@ fn shortage_of(node: &Node<Store>, view: &ReadView, status: &NodeStatus, own: Ro
         },
         silence: node.silence_of(voter),
     });
-    Shortage::of(&voters.collect::<Vec<_>>())
+    Shortage::of(&voters.collect::<Vec<_>>(), status.node_id)
 }

@@ -166,10 +166,12 @@ impl<M: Machine> Node<M> {
         })
     }
 
-    /// Tells the node whether the voters with space are no majority. Its own full disk then does not make it unready.
+    /// Sets whether a full disk leaves this node ready. The owner knows whether other nodes would serve its clients better.
     #[doc(hidden)]
-    pub fn set_disk_shortage(&self, is_short: bool) {
-        self.inner.is_short_of_disks.store(is_short, Ordering::Release);
+    pub fn stay_ready_if_full(&self, stays_ready: bool) {
+        self.inner
+            .stays_ready_if_full
+            .store(stays_ready, Ordering::Release);
     }
 
     /// Returns for how long a member has been silent. `None`: it answers.

@@ -155,7 +155,7 @@ impl<M: Machine> Inner<M> {
             reason
         } else if !status.is_member() || status.applied_index.get() == 0 {
             "this node has received no data from its cluster yet".to_owned()
-        } else if status.disk_full && self.others_have_space(status) {
+        } else if status.disk_full && !self.stays_ready_if_full.load(Ordering::Acquire) {
             "the disk is full: free space on it, or enlarge it".to_owned()
         } else if let Some(reason) = waiting_entries {
             reason
@@ -172,12 +172,6 @@ impl<M: Machine> Inner<M> {
             return self.deploy_obstacle(status);
         };
         Some(reason)
-    }
-
-    /// Returns whether the clients of a node with a full disk are better off at another one. If not, it must stay ready:
-    /// a load balancer would otherwise pass no read, no delete, and no write for which the history gives way.
-    fn others_have_space(&self, status: &NodeStatus) -> bool {
-        status.members.len() > 1 && !self.is_short_of_disks.load(Ordering::Acquire)
     }
 
     /// Returns why no write can complete, although the leader and its followers hear each other.

@@ -1,5 +1,6 @@
 //! The state of this node's own disk, and its report in the log.
 
+use concord_core::MachineVersion;
 use concord_core::ids::NodeId;
 use concord_core::settings::DiskReport;
 use concord_core::view::ReadView;
@@ -33,6 +34,18 @@ pub(super) enum Reported {
     Never,
 }
 
+impl Reported {
+    pub(super) fn of(view: &ReadView, status: &NodeStatus) -> Self {
+        if !has_reports(view) {
+            return Self::Never;
+        }
+        if is_reporter(status, status.node_id) && reported_room(view, status.node_id) == Room::Free {
+            return Self::NotYet;
+        }
+        Self::Yes
+    }
+}
+
 impl DiskState {
     /// `free_bytes` is the space for further entries: 0 for a stalled log, and `None` before the first measurement.
     pub(super) fn of(room: Room, free_bytes: Option<u64>, reported: Reported) -> Self {
@@ -48,6 +61,15 @@ impl DiskState {
             Reported::Yes | Reported::NotYet | Reported::Never => Self::Rejects,
         }
     }
+}
+
+pub(super) fn has_reports(view: &ReadView) -> bool {
+    view.version().version >= MachineVersion::TENTH
+}
+
+/// Each voter among others reports its own disk.
+fn is_reporter(status: &NodeStatus, node: NodeId) -> bool {
+    status.members.len() > 1 && status.voters().any(|voter| voter.node_id == node)
 }
 
 /// Returns the room that a voter has reported.
@@ -70,23 +92,23 @@ fn report(node: NodeId, room: Room) -> DiskReport {
     DiskReport::Voter { node, room_bytes }
 }
 
-/// Returns what this node must correct in the reports. Each voter among others reports its own disk, and the leader removes
-/// the reports of nodes that no longer vote.
+/// Returns what this node must correct in the reports. The leader also removes those of nodes that no longer vote.
 pub(super) fn correction(view: &ReadView, status: &NodeStatus, room: Room) -> Option<DiskReport> {
+    if !has_reports(view) {
+        return None;
+    }
     let node = status.node_id;
-    let is_reporter =
-        |id: NodeId| status.members.len() > 1 && status.voters().any(|voter| voter.node_id == id);
     let is_current = match (reported_room(view, node), room) {
         (Room::Upto(old), Room::Upto(new)) => old.abs_diff(new) <= old.min(new) / REPORT_PART,
         (old, new) => old == new,
     };
-    if is_reporter(node) && !is_current {
+    if is_reporter(status, node) && !is_current {
         return Some(report(node, room));
     }
     if status.leader != Some(node) {
         return None;
     }
-    let (node, _) = view.full_disks().find(|(id, _)| !is_reporter(*id))?;
+    let (node, _) = view.full_disks().find(|(id, _)| !is_reporter(status, *id))?;
     Some(report(node, Room::Free))
 }
 

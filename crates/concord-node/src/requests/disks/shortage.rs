@@ -23,9 +23,8 @@ pub(super) struct VoterDisk {
 /// Voters with space that are no majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Shortage {
-    full: Vec<NodeId>,
-    /// The other voters that do not answer.
-    silent: Vec<NodeId>,
+    /// Names the voters that lack space.
+    pub(super) cause: String,
     /// The room that a majority has, of the voters that answer.
     room: Room,
     /// The same, if the voters that may be restarting return.
@@ -54,7 +53,7 @@ fn room_of_majority(voters: &[VoterDisk], counts: fn(&&VoterDisk) -> bool) -> Op
 }
 
 impl Shortage {
-    pub(super) fn of(voters: &[VoterDisk]) -> Option<Self> {
+    pub(super) fn of(voters: &[VoterDisk], own: NodeId) -> Option<Self> {
         let room = room_of_majority(voters, |voter| voter.silence.is_none());
         // Without a quorum, the disks are the cause only if they would also stop the complete cluster.
         if room.or(room_of_majority(voters, |_| true))? == Room::Free {
@@ -66,12 +65,8 @@ impl Shortage {
             }
             voter.silence < Some(RESTART_TIME)
         });
-        let ids = |is_meant: fn(&&VoterDisk) -> bool| {
-            Vec::from_iter(voters.iter().filter(is_meant).map(|voter| voter.node))
-        };
         Some(Self {
-            full: ids(|voter| voter.room != Room::Free),
-            silent: ids(|voter| voter.room == Room::Free && voter.silence.is_some()),
+            cause: describe(voters, own),
             room: room.unwrap_or(Room::Nothing),
             room_after_restarts: room_after_restarts.unwrap_or(Room::Nothing),
         })
@@ -92,20 +87,23 @@ impl Shortage {
         let history_bytes = (room_bytes - data_bytes) / 2;
         Remedy::Compact { history_bytes }
     }
+}
 
-    /// Names the voters that lack space, as the node `own` sees them.
-    pub(super) fn describe(&self, own: NodeId) -> String {
-        let list = |nodes: &[NodeId]| Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ");
-        let full = match self.full.as_slice() {
-            [node] if *node == own => "the disk of this node is full".to_owned(),
-            [node] => format!("the disk of node {node} is full"),
-            nodes => format!("the disks of the nodes {} are full", list(nodes)),
-        };
-        match self.silent.as_slice() {
-            [] => full,
-            [node] => format!("{full}, and node {node} does not answer"),
-            nodes => format!("{full}, and the nodes {} do not answer", list(nodes)),
-        }
+/// Names the voters that lack space, as the node `own` sees them.
+fn describe(voters: &[VoterDisk], own: NodeId) -> String {
+    let ids = |is_meant: fn(&&VoterDisk) -> bool| {
+        Vec::from_iter(voters.iter().filter(is_meant).map(|voter| voter.node))
+    };
+    let list = |nodes: &[NodeId]| Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ");
+    let full = match ids(|voter| voter.room != Room::Free).as_slice() {
+        [node] if *node == own => "the disk of this node is full".to_owned(),
+        [node] => format!("the disk of node {node} is full"),
+        nodes => format!("the disks of the nodes {} are full", list(nodes)),
+    };
+    match ids(|voter| voter.room == Room::Free && voter.silence.is_some()).as_slice() {
+        [] => full,
+        [node] => format!("{full}, and node {node} does not answer"),
+        nodes => format!("{full}, and the nodes {} do not answer", list(nodes)),
     }
 }
 
@@ -132,12 +130,12 @@ mod tests {
             room,
             silence: silent_s.map(Duration::from_secs),
         };
-        Shortage::of(&Vec::from_iter((1..).zip(disks).map(voter)))
+        Shortage::of(&Vec::from_iter((1..).zip(disks).map(voter)), NodeId::new(1))
     }
 
     #[test]
     fn new_data_is_rejected_only_if_the_voters_with_space_are_no_majority() {
-        let named = |disks: &[_]| shortage(disks).map(|found| found.describe(NodeId::new(1)));
+        let named = |disks: &[_]| shortage(disks).map(|found| found.cause);
         for disks in [
             &[][..],
             &[SPACE],

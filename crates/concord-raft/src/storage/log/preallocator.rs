@@ -589,6 +589,35 @@ mod tests {
         tracing::subscriber::with_default(subscriber, counted);
     }
 
+    /// A start would take a missing segment between two others for damage.
+    #[cfg(unix)]
+    #[test]
+    fn a_segment_that_could_not_be_removed_goes_before_the_next_one() {
+        use crate::os::OsDisk;
+        use crate::storage::log::state::Kept;
+
+        let root = tempfile::tempdir().unwrap();
+        let [directory, moved] = ["log", "moved"].map(|name| root.path().join(name));
+        OsDisk.create_dir_all(&directory).unwrap();
+        let create = |number| segment::create(&OsDisk, &directory, 1, number, 4_096, &mut |_| Ok(4_096));
+        let [first, second, current] = [1, 2, 3].map(|number| create(number).unwrap());
+        let mut state = State::default();
+        state.segments.insert(3, Kept::new(current, 0));
+        let shared = Arc::new(Shared::new(state));
+        let maker = Maker::new(
+            Arc::new(OsDisk),
+            directory.clone(),
+            &LogOptions::new(1, 1 << 20),
+            shared,
+        );
+
+        std::fs::rename(&directory, &moved).unwrap();
+        maker.remove(vec![first]);
+        std::fs::rename(&moved, &directory).unwrap();
+        maker.remove(vec![second]);
+        assert_eq!(OsDisk.list(&directory).unwrap(), ["0000000000000003.wal"]);
+    }
+
     #[test]
     fn a_segment_is_created_slowly_until_the_writer_waits_for_it() {
         let (writer, jobs) = unbounded();
