@@ -210,6 +210,7 @@ async fn a_write_waits_while_a_parent_of_the_directory_has_another_name() {
         fs::rename(&moved, &parent).unwrap();
     };
     tokio::join!(put, rename_back).0.unwrap();
+    db.wait_until_ready(Duration::from_secs(60)).await.unwrap();
     assert!(fill(&db).await);
     db.shutdown().await.unwrap();
     assert_eq!(name_in(&parent.join("data")).await, "own");
