@@ -4,6 +4,7 @@
 
 pub mod authorizer;
 pub mod compression;
+pub(crate) mod disk_questions;
 pub(crate) mod disks;
 pub mod not_found;
 mod quota_errors;

@@ -273,6 +273,7 @@ fn start_tasks(concord: &LocalNode, config: &Config) {
     crate::lifecycle::background::declared::start(concord, config);
     crate::backups::backup::schedule(concord, &config.backup);
     crate::observability::inquiry::serve(concord);
+    crate::requests::disk_questions::spawn(concord);
     let (service, node) = (concord.service(), concord.service().node());
     spawn_alone(uses::run(concord.downgrade(), service.uses(), node.stopped()));
     if service.telemetry().is_on() {

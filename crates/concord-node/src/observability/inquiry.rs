@@ -26,7 +26,7 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 
 use crate::lifecycle::local::LocalNode;
-use crate::requests::disks::questions as disks;
+use crate::requests::disks;
 
 /// The maximum number of items in all lists of a question or an answer.
 const ITEMS_MAX: usize = 16_384;
@@ -64,7 +64,6 @@ pub(crate) fn serve(node: &LocalNode) {
         async move { answer(&node.ok_or("it is stopping")?, &question).await }.boxed()
     }));
     health::spawn(node);
-    disks::spawn(node);
     if node.running().peer_address().is_some() {
         comparison::spawn(node);
     }
@@ -91,7 +90,10 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
                 .is_some()
                 .to_wire())
         }
-        Question::Release(member) => Ok(disks::release(node, member).boxed().await.to_wire()),
+        Question::Release(member) => Ok(disks::release(node.service().node(), member)
+            .boxed()
+            .await
+            .to_wire()),
         Question::StartComparison => Ok(comparison::start(node).await.to_wire()),
         Question::Checksum(index) => Ok(comparison::own(node, index).to_wire()),
     }

@@ -7,11 +7,11 @@
 //!                                                the leader compacts
 //! ```
 //!
-//! Not here: when a disk is full, and how its files shrink (`concord-raft`). `questions.rs` asks the leader to compact, and
+//! Not here: when a disk is full, and how its files shrink (`concord-raft`). `disk_questions` asks the leader to compact, and
 //! decides when a member deletes its files.
 
 mod own;
-pub(crate) mod questions;
+mod release;
 mod reserve;
 mod shortage;
 
@@ -31,6 +31,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::own::{DiskState, Reported, correction, has_reports, reported_room};
+pub(crate) use self::release::{SmallMember, release};
 use self::reserve::Reserve;
 use self::shortage::{Remedy, Shortage, VoterDisk};
 use crate::error::{Error, ErrorKind};
@@ -160,6 +161,23 @@ impl Disks {
             self.demand.notify_one();
         }
         remedy != Remedy::Reject || look.as_of <= Some(arrived_at)
+    }
+
+    /// Returns when a write waits for which less history may help.
+    pub(crate) async fn demanded(&self) {
+        self.demand.notified().await;
+    }
+
+    /// Returns the last valid measurement of this node's disk, while that is full.
+    pub(crate) fn space(&self) -> Option<DiskSpace> {
+        self.look.borrow().space
+    }
+
+    /// Waits until the disk of this node is full and no snapshot of its own can change that, or until that has ended.
+    pub(crate) async fn until_stuck(&self, is_stuck: bool) {
+        let is_met =
+            |look: &Look| look.space.is_some_and(|space| space.room < Room::AfterSnapshot) == is_stuck;
+        drop(self.look.subscribe().wait_for(is_met).await);
     }
 
     /// Names the voters that lack space, if those with space are no majority.

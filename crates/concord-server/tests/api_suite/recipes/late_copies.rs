@@ -187,7 +187,7 @@ async fn a_spent_quota_answers_no_later_poll_with_the_same_key_at_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn i38_at_a_shutdown_only_a_waiter_that_can_retry_keeps_its_place() {
+async fn i38_at_a_shutdown_only_a_waiter_that_can_retry_stays_queued() {
     let cluster = Cluster::start(3).await;
     let (stopping, other) = (&cluster.url(1), &cluster.url(2));
     let held = take(other).await;
@@ -209,10 +209,10 @@ async fn i38_at_a_shutdown_only_a_waiter_that_can_retry_keeps_its_place() {
     }
     let line = lock.line().await.unwrap();
     cluster.node(1).shutdown().await.unwrap();
-    for (waiter, keeps_place) in waiters.into_iter().zip([true, true, false]) {
+    for (waiter, stays_queued) in waiters.into_iter().zip([true, true, false]) {
         let error = waiter.await.unwrap().json()["error"].take();
         assert_eq!(error["code"], "shutting_down");
-        assert_eq!(error["details"]["may_have_written"], keeps_place);
+        assert_eq!(error["details"]["may_have_written"], stays_queued);
     }
 
     release(other, &held).await;
