@@ -43,8 +43,6 @@ def run(case: Case, site: Site) -> str:
     lagging = nodes[1] if case.disks_mib == UNEQUAL and not case.stops_a_voter else None
     if case.stops_a_voter:
         nodes[2].stop()
-        # Until then, the nodes count on its space, and a fast client could fill a small disk completely.
-        wait("the stop is noticed", lambda: all("not answer" in str(node.status()["warnings"]) for node in running))
     endpoints: Iterator[Endpoint] = itertools.repeat(nodes[0])
     if case.client == "ready":
         endpoints = ready_nodes(running)

@@ -1,13 +1,16 @@
-//! The two questions to the leader about full disks: for a compaction, and for the return of a member that is too small.
+//! The questions to other voters about full disks: for a compaction, for the return of a member that is too small, and whether
+//! the voters with space still answer.
 //!
 //! Not here: the answers (`disks`).
 
 use std::time::Duration;
 
+use concord_core::ids::NodeId;
 use concord_raft::MemberStatus;
 use concord_raft::tasks::spawn_alone;
 use futures::FutureExt as _;
-use tokio::time::{Instant, sleep, sleep_until};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::disks::{Disks, SmallMember};
 use crate::lifecycle::local::{LocalNode, WeakNode};
@@ -20,6 +23,10 @@ const DEMAND_PAUSE: Duration = Duration::from_millis(50);
 const STUCK_FOR: Duration = Duration::from_secs(10);
 /// The shortest time between two returns. A node that starts again more often stops.
 const RETURN_PAUSE: Duration = Duration::from_secs(90);
+
+/// The pause between two questions to the voters with space, and how long new data passes without their answers.
+const PROBE_PAUSE: Duration = Duration::from_millis(100);
+const PROBE_TIME: Duration = Duration::from_millis(200);
 
 /// Asks these questions when they are due, until the node stops.
 pub(crate) fn spawn(node: &LocalNode) {
@@ -37,6 +44,7 @@ pub(crate) fn spawn(node: &LocalNode) {
             _ = stopped.wait_for(Option::is_some) => {}
             _ = forward_demands(&weak, &disks).boxed() => {}
             _ = return_when_possible(&weak, &disks, earliest).boxed() => {}
+            _ = protect_full_voters(&weak, &disks).boxed() => {}
         }
     });
 }
@@ -53,6 +61,72 @@ async fn forward_demands(weak: &WeakNode, disks: &Disks) -> Option<()> {
         drop(node);
         sleep(DEMAND_PAUSE).await;
     }
+}
+
+/// Holds new data back as soon as a quorum needs a full voter. A voter counts as silent only after seconds, in which the log of
+/// the full one would take the space of its snapshot. No compaction could free that disk then.
+async fn protect_full_voters(weak: &WeakNode, disks: &Disks) -> Option<()> {
+    loop {
+        disks.until_any_is_full(true).await;
+        tokio::select! {
+            biased; // the answers no longer matter
+            () = disks.until_any_is_full(false) => disks.hold(false),
+            ended = keep_probing(weak, disks) => return ended,
+        }
+    }
+}
+
+async fn keep_probing(weak: &WeakNode, disks: &Disks) -> Option<()> {
+    let mut confirmed = None;
+    loop {
+        let node = weak.upgrade()?;
+        // An idle cluster asks nothing.
+        let applied = Some(node.service().node().published().applied);
+        if applied != confirmed {
+            let must_hold = probe(&node, disks).await;
+            disks.hold(must_hold);
+            confirmed = if must_hold { None } else { applied };
+        }
+        drop(node);
+        sleep(PROBE_PAUSE).await;
+    }
+}
+
+/// Returns whether the voters that answer are a majority only with a full one. It holds new data while answers are late.
+async fn probe(node: &LocalNode, disks: &Disks) -> bool {
+    let raft = node.service().node().clone();
+    let status = raft.status();
+    let mut full: Vec<NodeId> = raft.published().view.full_disks().map(|(id, _)| id).collect();
+    full.retain(|id| *id != status.node_id);
+    full.extend(status.disk_full.then_some(status.node_id));
+    let majority = status.voters().count() / 2 + 1;
+    let ask_voter = async |voter: &MemberStatus| {
+        // Any cheap question will do.
+        let answer = ask::<bool>(node, voter, &Question::RequiresTokens, REQUEST_TIMEOUT).await;
+        answer.is_ok().then_some(voter.node_id)
+    };
+    let mut answers: FuturesUnordered<_> = status.voters().map(ask_voter).collect();
+    let late_at = Instant::now() + PROBE_TIME;
+    let mut answering = 0;
+    let mut with_space = 0;
+    while with_space < majority {
+        let answer = match timeout_at(late_at, answers.next()).await {
+            Ok(answer) => answer,
+            Err(_) => {
+                disks.hold(answering >= majority);
+                answers.next().await
+            }
+        };
+        let Some(answer) = answer else {
+            // Without a quorum, the disks are not the cause.
+            return answering >= majority;
+        };
+        if let Some(voter) = answer {
+            answering += 1;
+            with_space += usize::from(!full.contains(&voter));
+        }
+    }
+    false
 }
 
 async fn return_when_possible(weak: &WeakNode, disks: &Disks, earliest: Instant) -> Option<()> {

@@ -86,6 +86,8 @@ struct Look {
     space: Option<DiskSpace>,
     /// Whether that disk is full, and no report of it is pending. Other disks that filled with it are then known too.
     is_reported_full: bool,
+    /// Whether this disk is full, or a voter has reported that.
+    is_any_full: bool,
     shortage: Option<Shortage>,
     /// What this node must correct in the reports.
     report: Option<DiskReport>,
@@ -99,6 +101,8 @@ pub(crate) struct Disks {
     look: watch::Sender<Look>,
     /// Whether the last look has found a shortage. Checked for every write.
     is_short: AtomicBool,
+    /// Whether a quorum needs a full voter, because another one has just stopped answering. Checked for every write.
+    is_held: AtomicBool,
     /// Says that a write waits, and that less history may let it succeed.
     demand: Notify,
     /// Locked while this node decides about a compaction.
@@ -111,6 +115,7 @@ impl Disks {
         Self {
             look: watch::Sender::default(),
             is_short: AtomicBool::new(false),
+            is_held: AtomicBool::new(false),
             demand: Notify::new(),
             compacting: Mutex::new(()),
             reserve: Reserve::new(),
@@ -121,6 +126,7 @@ impl Disks {
     #[inline]
     fn blocks(&self, node: &Node<Store>) -> bool {
         self.is_short.load(Ordering::Acquire)
+            || self.is_held.load(Ordering::Acquire)
             || (node.is_disk_full() && self.look.borrow().own != DiskState::Forwards)
     }
 
@@ -140,7 +146,11 @@ impl Disks {
         let until = now + deadline.saturating_duration_since(now) / 2;
         while self.blocks(node) {
             if Instant::now() >= until || !self.may_get_room(node, now) {
-                return Err(self.shortage().map_or_else(no_room, |cause| refusal(&cause)));
+                return Err(match self.shortage() {
+                    Some(cause) => refusal(&cause),
+                    None if node.is_disk_full() => no_room(),
+                    None => refusal("the disk of a voter is full, and another voter does not answer"),
+                });
             }
             sleep(LOOK).await;
         }
@@ -166,6 +176,24 @@ impl Disks {
     /// Returns when a write waits for which less history may help.
     pub(crate) async fn demanded(&self) {
         self.demand.notified().await;
+    }
+
+    /// Lets new data wait, or continue. That costs no history, so it needs no certainty that a voter is away.
+    pub(crate) fn hold(&self, is_held: bool) {
+        if concord_core::mutant!("full-voter-spends-its-reserve") {
+            return;
+        }
+        self.is_held.store(is_held, Ordering::Release);
+    }
+
+    /// Waits until a disk is full, or until none is.
+    pub(crate) async fn until_any_is_full(&self, is_full: bool) {
+        drop(
+            self.look
+                .subscribe()
+                .wait_for(|look| look.is_any_full == is_full)
+                .await,
+        );
     }
 
     /// Returns the last valid measurement of this node's disk, while that is full.
@@ -318,6 +346,7 @@ fn look_at(node: &Node<Store>, view: &ReadView, space: Option<DiskSpace>) -> Loo
     Look {
         own: DiskState::of(room, free_bytes, reported),
         is_reported_full: status.disk_full && reported != Reported::NotYet,
+        is_any_full: status.disk_full || view.full_disks().next().is_some(),
         space,
         shortage: shortage_of(node, view, &status, room),
         report: correction(view, &status, room),

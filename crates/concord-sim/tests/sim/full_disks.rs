@@ -182,6 +182,36 @@ fn history_gives_way_while_a_voter_is_away() {
     overwrite_with_a_voter_away(6);
 }
 
+/// Finds the planted bug `full-voter-spends-its-reserve`. With an odd seed, the writes go through the small node.
+pub(crate) fn overwrite_fast_as_a_voter_stops(seed: u64) {
+    crate::world::new_runtime(seed).block_on(async {
+        let through = usize::from(seed % 2 == 1);
+        let mut cluster = Cluster::new(seed, &[LARGE_MIB, 20, LARGE_MIB]).await;
+        cluster.stop(2).await;
+        // Enough to fill the disk twice before the stop counts as silence.
+        for number in 0..400 {
+            if cluster.put(through, number % 5).await.is_err() {
+                break;
+            }
+            sleep(SECOND / 250).await;
+        }
+        sleep(RESTART_TIME + SECOND * 5).await;
+        for number in 0..20 {
+            cluster.put(through, number % 5).await.unwrap();
+        }
+        assert!(cluster.compactions() > 0);
+        cluster.start(2).await;
+        cluster.until_whole().await;
+        cluster.end().await;
+    });
+}
+
+#[test]
+fn fast_writes_just_after_the_stop_of_a_voter_leave_a_small_disk_its_reserve() {
+    overwrite_fast_as_a_voter_stops(10);
+    overwrite_fast_as_a_voter_stops(11);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_quick_restart_beside_a_full_disk_costs_no_history() {
     let mut cluster = Cluster::new(7, &[LARGE_MIB, 20, LARGE_MIB]).await;

@@ -701,6 +701,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "a release ends the lease with which its client has just acquired another lock",
         "Concord 0.9",
     ),
+    in_scenario(
+        crate::full_disks::overwrite_fast_as_a_voter_stops,
+        mutant(
+            "full-voter-spends-its-reserve",
+            "writes just after the stop of a voter take the space that a full one needs for its snapshot",
+            "Concord 0.10",
+        ),
+    ),
     mutant(
         "release-ignores-its-token",
         "a late copy of a release ends the next acquisition with the same lease",
