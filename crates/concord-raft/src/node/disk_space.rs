@@ -24,6 +24,7 @@ const GROWTH_BYTES: u64 = 1 << 20;
 /// How large a state a disk can hold. A later variant holds more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[doc(hidden)]
+#[non_exhaustive]
 pub enum Room {
     /// The disk is full, and no snapshot can change that.
     Nothing,
@@ -33,6 +34,31 @@ pub enum Room {
     AfterSnapshot,
     /// The disk is not full.
     Free,
+}
+
+impl Room {
+    /// How the log stores [`Room::AfterSnapshot`].
+    const REPORTED_AFTER_SNAPSHOT: u64 = u64::MAX;
+
+    /// Reads the bytes in the report of a voter. A disk with space has no report.
+    pub const fn from_report(room_bytes: Option<u64>) -> Self {
+        match room_bytes {
+            None => Self::Free,
+            Some(0) => Self::Nothing,
+            Some(Self::REPORTED_AFTER_SNAPSHOT) => Self::AfterSnapshot,
+            Some(bytes) => Self::Upto(bytes),
+        }
+    }
+
+    /// The reverse of [`Room::from_report`].
+    pub const fn to_report(self) -> Option<u64> {
+        match self {
+            Self::Free => None,
+            Self::Nothing => Some(0),
+            Self::AfterSnapshot => Some(Self::REPORTED_AFTER_SNAPSHOT),
+            Self::Upto(bytes) => Some(bytes),
+        }
+    }
 }
 
 /// A measurement of a full disk.

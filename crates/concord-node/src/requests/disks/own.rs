@@ -11,8 +11,6 @@ use concord_raft::node::Room;
 const FORWARD_FREE_BYTES: u64 = 2 << 20;
 /// A voter reports its room again if that has changed by this part.
 const REPORT_PART: u64 = 8;
-/// How the log stores [`Room::AfterSnapshot`].
-const STORED_AFTER_SNAPSHOT: u64 = u64::MAX;
 
 /// What a node does with new data, if a majority has space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -74,21 +72,12 @@ fn is_reporter(status: &NodeStatus, node: NodeId) -> bool {
 
 /// Returns the room that a voter has reported.
 pub(super) fn reported_room(view: &ReadView, node: NodeId) -> Room {
-    match view.full_disks().find(|(id, _)| *id == node) {
-        None => Room::Free,
-        Some((_, 0)) => Room::Nothing,
-        Some((_, STORED_AFTER_SNAPSHOT)) => Room::AfterSnapshot,
-        Some((_, bytes)) => Room::Upto(bytes),
-    }
+    let report = view.full_disks().find(|(id, _)| *id == node);
+    Room::from_report(report.map(|(_, room_bytes)| room_bytes))
 }
 
 fn report(node: NodeId, room: Room) -> DiskReport {
-    let room_bytes = match room {
-        Room::Free => None,
-        Room::AfterSnapshot => Some(STORED_AFTER_SNAPSHOT),
-        Room::Upto(bytes) => Some(bytes),
-        Room::Nothing => Some(0),
-    };
+    let room_bytes = room.to_report();
     DiskReport::Voter { node, room_bytes }
 }
 
