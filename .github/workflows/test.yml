@@ -32,7 +32,6 @@ jobs:
             3.10
             3.x
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      - run: sudo apt-get update && sudo apt-get install --yes valgrind
       - run: cargo install --locked cargo-nextest@0.9.143
       - run: bash .ci/run
 

@@ -80,11 +80,6 @@ fn compare(mut args: Args) -> Result<(), Failure> {
     continue_as(program, args)
 }
 
-/// The gate for counts of instructions.
-pub(crate) fn check_instructions() -> Result<(), Failure> {
-    instructions::run(false)
-}
-
 /// Builds the server, the load generator and further programs, and returns this command of the load generator.
 fn generator(command: &str, programs: &[&str]) -> Result<Command, Failure> {
     // In one build, so that both use the same features of their dependencies.

@@ -7,7 +7,7 @@ use std::time::Instant;
 use crate::args::Args;
 use crate::crates::Crates;
 use crate::test::{self, Tests};
-use crate::{Failure, api, bench, check, deps, fuzz, packages, python, ruff, shell, site, tidy};
+use crate::{Failure, api, check, deps, fuzz, packages, python, ruff, shell, site, tidy};
 
 type Gate = (&'static str, fn() -> Result<(), Failure>);
 
@@ -21,7 +21,7 @@ const TESTS: [Gate; 3] = [
 ];
 
 /// The gates besides the tests. The first five do not lock the build directory of the tests, so they never delay them.
-const GATES: [Gate; 11] = [
+const GATES: [Gate; 10] = [
     ("tidy", tidy::run),
     ("deps", deps::run),
     ("fmt", check::fmt),
@@ -31,7 +31,6 @@ const GATES: [Gate; 11] = [
     ("rustdoc and api", || api::check(&ALL, &[])),
     ("package", packages::pack),
     ("fuzz", fuzz::gate),
-    ("instructions", bench::check_instructions),
     ("doctests", || {
         test::run(&Crates::All, &Tests::Doc(String::new()), false)
     }),

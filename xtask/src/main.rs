@@ -54,6 +54,8 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   test python [FILTER] [--program PATH | --wheels DIR] [--python PATH]
                             the tests of the Python package, and without FILTER also mypy; with --wheels,
                             only the tests, on the installed wheels of that directory
+  test python --types [--python PATH]
+                            only mypy
   ci [--after-tests]        every gate: the tests, then what else CI checks
   check [CRATE]             the fast half: tidy, deps, fmt, ruff, clippy
   tidy                      style rules that the compiler cannot check

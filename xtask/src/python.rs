@@ -16,9 +16,16 @@ pub(crate) fn command(mut args: Args, shows_output: bool) -> Result<(), Failure>
     let program = args.file("--program")?;
     let python = args.file("--python")?;
     let wheels = args.directory("--wheels")?;
+    let is_only_types = args.flag("--types");
     let filter = args.word();
     args.finish()?;
     let python = python.as_deref().unwrap_or(Path::new(PYTHON));
+    if is_only_types {
+        if program.is_some() || wheels.is_some() || filter.is_some() {
+            return Err("--types runs no tests: omit the filter, --program and --wheels".to_owned());
+        }
+        return check_types(&install(python, "test")?);
+    }
     match (program, wheels) {
         (Some(_), Some(_)) => Err("use either --program or --wheels".to_owned()),
         (None, Some(wheels)) => test_wheels(python, &wheels, filter.as_deref(), shows_output),
@@ -76,11 +83,24 @@ fn test_with(
     let program = program.map_or_else(|| cluster::build(false), Ok)?;
     link(&program, &tools)?;
     shell::run(&mut pytest(&tools, filter, shows_output))?;
-    // The requirements leave it out for Python 3.10, which lacks the types of Django.
-    if filter.is_some() || !tools.join("mypy").exists() {
+    if filter.is_some() || !has_mypy(&tools) {
         return Ok(());
     }
-    shell::run(module(&tools, "mypy").arg("--strict"))
+    check_types(&tools)
+}
+
+/// The requirements leave it out for Python 3.10, which lacks the types of Django.
+fn has_mypy(tools: &Path) -> bool {
+    tools.join("mypy").exists()
+}
+
+/// Checks the types of the package, and of the comparison of releases.
+fn check_types(tools: &Path) -> Result<(), Failure> {
+    if !has_mypy(tools) {
+        return Err("mypy needs Python 3.11 or newer: name one with --python".to_owned());
+    }
+    shell::run(module(tools, "mypy").arg("--strict"))?;
+    shell::run(module(tools, "mypy").args(["--strict", "../system-tests/compare"]))
 }
 
 fn pytest(tools: &Path, filter: Option<&str>, shows_output: bool) -> Command {

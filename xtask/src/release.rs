@@ -7,6 +7,7 @@ mod previous;
 
 use std::cell::OnceCell;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Instant;
 
 use self::parts::{PARTS, Part};
@@ -133,10 +134,17 @@ impl Programs {
             "OLD" => self.old.get_or_init(previous::build).clone(),
             "OLD_CHECKOUT" => previous::source(),
             "DIST" => self.dist.get_or_init(|| self.build_dist()).clone(),
+            "NEWEST_PYTHON" => newest_python(),
             "ETCD_DIRECTORY" => directory_of("etcd").ok_or_else(|| "the PATH has no etcd".to_owned()),
             other => Ok(other.into()),
         }
     }
+}
+
+fn newest_python() -> Result<PathBuf, Failure> {
+    let mut find = Command::new(shell::root().join(".ci/find-python"));
+    let path = shell::output(find.arg("newest").current_dir(shell::root()))?;
+    Ok(path.trim_end().into())
 }
 
 fn check_needs(part: &Part) -> Result<(), Failure> {

@@ -2,11 +2,10 @@
 //! committed figure. With `--update`, it writes the figures instead.
 //!
 //! Unlike times, these counts are almost the same in every run, whatever else the machine does. They need `valgrind`.
-//! Without it, the check says that it counts nothing, and succeeds.
 //!
-//! An optimized build of the whole server would take minutes. So the programs use the build of the tests, and only the
-//! state machine is compiled again. The counts therefore show whether an operation does more work, not how fast it is.
-//! `concord-bench instructions` counts those of the release build.
+//! An optimized build of the whole server would take minutes. So only the state machine and the log are optimized, and
+//! the whole requests belong to the build of the tests. Their counts therefore show whether they do more work, not how
+//! fast they are. `concord-bench instructions` counts those of the release build.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,8 +17,6 @@ use crate::{Failure, ci, shell};
 
 /// The committed figures: the version of the compiler, then an operation and its instructions in each line.
 const FIGURES: &str = "benches/instructions.txt";
-/// How the state machine is compiled. In one unit, its counts hardly depend on unrelated code.
-const OPTIMIZED: [&str; 3] = ["opt-level=3", "codegen-units=1", "incremental=false"];
 const GROWTH_PERCENT_MAX: u64 = 5;
 /// The processors that the figures are for.
 const ARCHITECTURE: &str = "x86_64";
@@ -38,13 +35,7 @@ struct Figures {
 /// Compares the counts with the committed figures, or writes new figures.
 pub(super) fn run(is_update: bool) -> Result<(), Failure> {
     if let Some(reason) = unavailable() {
-        if is_update {
-            return Err(format!("cannot count instructions: {reason}"));
-        }
-        shell::say(&format!(
-            "SKIPPED: instructions are not counted, because {reason}"
-        ));
-        return Ok(());
+        return Err(format!("cannot count instructions: {reason}"));
     }
     let counted = Figures {
         compiler: shell::output(Command::new("rustc").arg("--version").current_dir(shell::root()))?
@@ -78,26 +69,21 @@ fn unavailable() -> Option<String> {
 
 /// Builds the programs, and counts their operations.
 fn count_all() -> Result<Counts, Failure> {
+    let mut state_and_log = shell::cargo(&["build", "--locked", "--quiet", "--profile", "sim"]);
+    state_and_log.args(["--package", "concord-raft"]);
+    // The same packages and features as in the build of the tests.
+    let mut request = shell::cargo(&["build", "--locked", "--quiet"]);
+    request.args(ci::ALL);
     let mut counts = Counts::new();
-    for (program, core) in [
-        ("instructions", OPTIMIZED.as_slice()),
-        ("request_instructions", &[]),
-    ] {
-        counts.extend(count(program, &built(program, core)?)?);
+    for (program, build) in [("instructions", state_and_log), ("request_instructions", request)] {
+        counts.extend(count(program, &built(program, build)?)?);
     }
     Ok(counts)
 }
 
-/// Builds an example with these settings of `concord-core`, and returns its path.
-fn built(program: &str, core: &[&str]) -> Result<PathBuf, Failure> {
-    let mut build = shell::cargo(&["build", "--locked", "--quiet"]);
-    // The same packages and features as in the build of the tests.
+/// Builds an example and returns its path.
+fn built(program: &str, mut build: Command) -> Result<PathBuf, Failure> {
     build
-        .args(ci::ALL)
-        .args(
-            core.iter()
-                .map(|setting| format!("--config=profile.dev.package.concord-core.{setting}")),
-        )
         .args(["--example", program])
         .args(["--message-format", "json-render-diagnostics"]);
     let messages = shell::output(build.stderr(Stdio::inherit()))?;
@@ -178,12 +164,12 @@ fn table(counted: &Counts, committed: &Counts) -> String {
     table
 }
 
-/// Fails if an operation takes too many instructions, or if it was not counted or not committed. Returns the result in
-/// words.
+/// Fails if an operation takes too many instructions, if it was not counted or not committed, or if the compilers
+/// differ. Returns the result in words.
 fn compare(counted: &Figures, committed: &Figures) -> Result<String, Failure> {
     if counted.compiler != committed.compiler {
-        return Ok(format!(
-            "NOT COMPARED: the committed counts are for {}, and this is {}. To renew them, run {UPDATE}",
+        return Err(format!(
+            "the committed counts are for {}, and this is {}. To renew them, run {UPDATE}",
             committed.compiler, counted.compiler
         ));
     }
@@ -258,8 +244,9 @@ mod tests {
     #[test]
     fn counts_of_another_compiler_are_not_compared() {
         let counted = figures("rustc 1.96.0", "apply 2000\n");
-        let result = compare(&counted, &figures(COMPILER, "apply 1000\n")).unwrap();
-        let reason = "NOT COMPARED: the committed counts are for rustc 1.95.0 (59807616e 2026-04-14), and this is rustc 1.96.0. ";
+        let result = compare(&counted, &figures(COMPILER, "apply 1000\n")).unwrap_err();
+        let reason =
+            "the committed counts are for rustc 1.95.0 (59807616e 2026-04-14), and this is rustc 1.96.0. ";
         assert!(result.starts_with(reason), "{result}");
     }
 

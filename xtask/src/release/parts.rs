@@ -5,6 +5,7 @@ pub(super) struct Part {
     pub(super) name: &'static str,
     /// `NEW` and `OLD` stand for the programs of this release and the previous one, and `OLD_CHECKOUT` for the files of
     /// the previous one. `DIST` is the directory with the files of `dist`, and `ETCD_DIRECTORY` that of `etcd`.
+    /// `NEWEST_PYTHON` is the newest interpreter that can be installed or found.
     pub(super) line: &'static str,
     /// The programs that must be on the `PATH`, separated by spaces.
     pub(super) tools: &'static str,
@@ -24,6 +25,12 @@ pub(super) const PARTS: &[Part] = &[
     part("actionlint", "actionlint", "actionlint shellcheck"),
     part("zizmor", "zizmor --offline --strict-collection .github", "zizmor"),
     part("console", "xtask console --program NEW", ""),
+    part("compare", "system-tests/compare/run.py OLD NEW", "python3"),
+    part(
+        "python-newest",
+        "xtask test python --python NEWEST_PYTHON --program NEW",
+        "",
+    ),
     part("wheels", "system-tests/python/run NEW install", "python3"),
     part(
         "python-adapters",
@@ -127,6 +134,7 @@ pub(super) const PARTS: &[Part] = &[
     part("simulation", "xtask sim", ""),
     part("traces", "xtask sim --traces", ""),
     part("planted-bugs", "xtask sim --mutants", ""),
+    part("instructions", "xtask bench instructions", "valgrind"),
     // The skipped test compares with `serde_json::to_value`, whose results these features change.
     part(
         "difficult-host",
