@@ -77,6 +77,9 @@ impl Maker {
     ) -> Result<Segment, StorageError> {
         let _changing = self.shared.changing_files.lock();
         let Wanted { number, .. } = wanted;
+        // An unused segment whose removal has failed has the same name, so a further attempt would remove the new one.
+        let path = segment::path(&self.directory, number);
+        self.purged.lock().retain(|purged| *purged != path);
         let bytes_of = |wanted: Wanted| wanted.bytes(self.shared.aim_bytes(), self.segment_bytes);
         let mut bytes = bytes_of(wanted);
         if matches!(wanted.need, Need::Ahead { .. }) && self.check_room(wanted, bytes).is_err() {
@@ -616,6 +619,35 @@ mod tests {
         std::fs::rename(&moved, &directory).unwrap();
         maker.remove(vec![second]);
         assert_eq!(OsDisk.list(&directory).unwrap(), ["0000000000000003.wal"]);
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_failed_removal_spares_a_later_segment_with_the_same_number() {
+        use crate::os::OsDisk;
+        use crate::storage::log::state::Kept;
+
+        let root = tempfile::tempdir().unwrap();
+        let [directory, moved] = ["log", "moved"].map(|name| root.path().join(name));
+        OsDisk.create_dir_all(&directory).unwrap();
+        let create = |number| segment::create(&OsDisk, &directory, 1, number, 4_096, &mut |_| Ok(4_096));
+        let [first, current, unused] = [1, 2, 3].map(|number| create(number).unwrap());
+        let mut state = State::default();
+        state.segments.insert(2, Kept::new(current, 0));
+        let maker = Maker::new(
+            Arc::new(OsDisk),
+            directory.clone(),
+            &LogOptions::new(1, 1 << 20),
+            Arc::new(Shared::new(state)),
+        );
+
+        std::fs::rename(&directory, &moved).unwrap();
+        maker.remove(vec![unused]);
+        std::fs::rename(&moved, &directory).unwrap();
+        let next = maker.make(Wanted::now(3, 0), &mut |_| Ok(4_096)).unwrap();
+        maker.remove(vec![first]);
+        assert!(next.path.exists());
+        assert!(!segment::path(&directory, 1).exists());
     }
 
     #[test]
