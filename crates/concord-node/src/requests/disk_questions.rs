@@ -96,9 +96,11 @@ async fn keep_probing(weak: &WeakNode, disks: &Disks) -> Option<()> {
 async fn probe(node: &LocalNode, disks: &Disks) -> bool {
     let raft = node.service().node().clone();
     let status = raft.status();
-    let mut full: Vec<NodeId> = raft.published().view.full_disks().map(|(id, _)| id).collect();
-    full.retain(|id| *id != status.node_id);
-    full.extend(status.disk_full.then_some(status.node_id));
+    // A disk can get space while a silent voter is awaited.
+    let has_space = |voter: NodeId| match voter == status.node_id {
+        true => !raft.is_disk_full(),
+        false => raft.published().view.full_disks().all(|(id, _)| id != voter),
+    };
     let majority = status.voters().count() / 2 + 1;
     let ask_voter = async |voter: &MemberStatus| {
         // Any cheap question will do.
@@ -106,24 +108,17 @@ async fn probe(node: &LocalNode, disks: &Disks) -> bool {
         answer.is_ok().then_some(voter.node_id)
     };
     let mut answers: FuturesUnordered<_> = status.voters().map(ask_voter).collect();
-    let late_at = Instant::now() + PROBE_TIME;
-    let mut answering = 0;
-    let mut with_space = 0;
-    while with_space < majority {
-        let answer = match timeout_at(late_at, answers.next()).await {
-            Ok(answer) => answer,
-            Err(_) => {
-                disks.hold(answering >= majority);
-                answers.next().await
-            }
-        };
-        let Some(answer) = answer else {
+    let mut late_at = Instant::now() + PROBE_TIME;
+    let mut answering: Vec<NodeId> = Vec::new();
+    while answering.iter().filter(|voter| has_space(**voter)).count() < majority {
+        match timeout_at(late_at, answers.next()).await {
+            Ok(Some(answer)) => answering.extend(answer),
             // Without a quorum, the disks are not the cause.
-            return answering >= majority;
-        };
-        if let Some(voter) = answer {
-            answering += 1;
-            with_space += usize::from(!full.contains(&voter));
+            Ok(None) => return answering.len() >= majority,
+            Err(_) => {
+                disks.hold(answering.len() >= majority);
+                late_at = Instant::now() + PROBE_PAUSE;
+            }
         }
     }
     false

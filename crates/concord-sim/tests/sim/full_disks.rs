@@ -270,6 +270,34 @@ async fn a_write_just_after_space_has_returned_succeeds_and_costs_no_history() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_was_lost_with_a_full_disk_delays_no_write_once_the_others_have_space() {
+    let mut cluster = Cluster::new(12, &[LARGE_MIB; 3]).await;
+    let fill_disk = async |cluster: &mut Cluster, number: usize| {
+        cluster.add_other_file(number, 4 << 20);
+        while !replica(&cluster.db(number)).is_disk_full() {
+            drop(cluster.put(0, 0).await);
+        }
+    };
+    fill_disk(&mut cluster, 2).await;
+    sleep(SECOND * 5).await;
+    cluster.switch_off(2).await;
+    sleep(RESTART_TIME + SECOND * 5).await;
+    for turn in 0..6 {
+        fill_disk(&mut cluster, 1).await;
+        sleep(SECOND + SECOND * turn / 3).await;
+        cluster.remove_other_file(1);
+        while replica(&cluster.db(1)).is_disk_full() {
+            sleep(SECOND / 50).await;
+        }
+        let began = tokio::time::Instant::now();
+        cluster.put(0, 0).await.unwrap();
+        assert!(began.elapsed() < SECOND / 2, "{turn}: {:?}", began.elapsed());
+    }
+    cluster.switch_on(2).await;
+    cluster.end().await;
+}
+
 /// Runs one random history, and returns how often the history was shortened.
 async fn run(seed: u64) -> usize {
     let mut random = Random::new(seed);

@@ -154,6 +154,17 @@ impl Cluster {
         self.network.detach(number);
     }
 
+    /// Stops a node so that calls to it get neither an answer nor a refusal.
+    pub(super) async fn switch_off(&self, number: usize) {
+        self.stop(number).await;
+        (0..self.disks.len()).for_each(|from| self.network.hold(from, number, true));
+    }
+
+    pub(super) async fn switch_on(&mut self, number: usize) {
+        self.network.heal();
+        self.start(number).await;
+    }
+
     pub(super) fn db(&self, number: usize) -> Concord {
         self.seen.lock().nodes[&number].clone()
     }
