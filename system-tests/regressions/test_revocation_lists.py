@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import http.client
+import json
 import ssl
 import subprocess
 
@@ -11,15 +12,21 @@ from processes import PATIENCE, Node, wait_for
 
 NEW_KEY = ["-newkey", "rsa:2048", "-nodes", "-utf8", "-days", "2"]
 SERIALS = {"node": 1001, "valid": 1002, "revoked": 1003}
+SETTINGS = {
+    "CONCORD_HTTP_TLS_CERTIFICATE": "node.pem",
+    "CONCORD_HTTP_TLS_KEY": "node.key",
+    "CONCORD_HTTP_TLS_CLIENT_CA": "ca.pem",
+    "CONCORD_HTTP_TLS_REVOCATIONS": "list.der",
+}
 
 
 def run(*words):
     return subprocess.run(words, check=True, stdout=subprocess.PIPE, timeout=PATIENCE).stdout
 
 
-def create_certificates(issuer):
+def create_certificates(issuer, serials=SERIALS):
     run("openssl", "req", "-x509", *NEW_KEY, "-subj", issuer, "-keyout", "ca.key", "-out", "ca.pem")
-    for name, serial in SERIALS.items():
+    for name, serial in serials.items():
         signature = ["-CA", "ca.pem", "-CAkey", "ca.key", "-set_serial", str(serial)]
         extensions = ["-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1"]
         files = ["-keyout", f"{name}.key", "-out", f"{name}.pem"]
@@ -53,13 +60,21 @@ def test_a_list_of_cfssl_revokes_its_certificate_and_no_other(tmp_path, monkeypa
     create_certificates(issuer)
     (tmp_path / "serials").write_text(f"{SERIALS['revoked']}\n")
     (tmp_path / "list.der").write_bytes(base64.b64decode(run("cfssl", "gencrl", "serials", "ca.pem", "ca.key")))
-    settings = {
-        "CONCORD_HTTP_TLS_CERTIFICATE": "node.pem",
-        "CONCORD_HTTP_TLS_KEY": "node.key",
-        "CONCORD_HTTP_TLS_CLIENT_CA": "ca.pem",
-        "CONCORD_HTTP_TLS_REVOCATIONS": "list.der",
-    }
-    with Node(tmp_path / "data", **settings) as node:
+    with Node(tmp_path / "data", **SETTINGS) as node:
         wait_for(lambda: can_write(node, "valid"))
         assert not can_write(node, "revoked")
         assert can_write(node, "valid")
+
+
+def test_a_list_of_cfssl_still_applies_when_the_renewed_authority_is_trusted_too(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    serials = {name: 2**150 + serial for name, serial in SERIALS.items()}
+    create_certificates("/O=Shop/CN=Shop CA/emailAddress=ops@shop.example", serials)
+    (tmp_path / "serials").write_text(f"{serials['revoked']}\n")
+    (tmp_path / "list.der").write_bytes(base64.b64decode(run("cfssl", "gencrl", "serials", "ca.pem", "ca.key")))
+    renewed = json.loads(run("cfssl", "gencert", "-renewca", "-ca", "ca.pem", "-ca-key", "ca.key"))
+    with (tmp_path / "ca.pem").open("a") as authorities:
+        authorities.write(renewed["cert"])
+    with Node(tmp_path / "data", **SETTINGS) as node:
+        wait_for(lambda: can_write(node, "valid"))
+        assert not can_write(node, "revoked")

@@ -9,11 +9,14 @@ use rustls::pki_types::CertificateDer;
 
 use super::certificate::{RawPart, issuer_and_serial, raw_subject, revoked_serials, text_of};
 
+/// A serial number of this many bytes is random, so two authorities with similar names do not share it.
+const RANDOM_SERIAL_BYTES: usize = 8;
+
 /// One revocation list.
 #[derive(Debug)]
 pub(super) struct RevocationList {
     issuer: Vec<Part>,
-    /// Whether `issuer` is the exact name of a trusted authority. The list then concerns no other one.
+    /// Whether `issuer` is the exact name of a trusted authority. Its short serial numbers then concern no other one.
     is_exact: bool,
     serials: BTreeSet<Vec<u8>>,
 }
@@ -54,7 +57,8 @@ impl RevocationList {
             return false;
         }
         let issuer = name_of(&issuer);
-        if self.is_exact {
+        // The name that a tool has rewritten may be the exact name of another authority, such as the issuer's successor.
+        if self.is_exact && serial.len() < RANDOM_SERIAL_BYTES {
             return issuer == self.issuer;
         }
         (self.issuer.iter()).all(|part| issuer.iter().any(|other| part.may_be(other)))

@@ -37,13 +37,17 @@ fn pair(uses: &[ExtendedKeyUsagePurpose]) -> (TempDir, [TlsSettings; 2]) {
 
 /// Writes a list that revokes the second holder.
 fn write_revocations(directory: &Path, issuer: &Issuer<'_, KeyPair>) {
+    write_revocation_of(b"b", directory, issuer);
+}
+
+fn write_revocation_of(serial: &[u8], directory: &Path, issuer: &Issuer<'_, KeyPair>) {
     let list = rcgen::CertificateRevocationListParams {
         this_update: rcgen::date_time_ymd(2020, 1, 1),
         next_update: rcgen::date_time_ymd(2021, 1, 1),
         crl_number: 1.into(),
         issuing_distribution_point: None,
         revoked_certs: vec![rcgen::RevokedCertParams {
-            serial_number: b"b".to_vec().into(),
+            serial_number: serial.to_vec().into(),
             revocation_time: rcgen::date_time_ymd(2020, 1, 1),
             reason_code: None,
             invalidity_date: None,
@@ -311,6 +315,35 @@ async fn a_revocation_applies_however_its_tool_has_written_the_issuer() {
             !is_revoked,
             "{parts:?}"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_revocation_still_applies_when_a_successor_has_the_rewritten_name() {
+    let (directory, [own, _]) = pair(&[ClientAuth]);
+    let path = |name: &str| directory.path().join(name);
+    let name = (DnType::CommonName, DnValue::from("Shop CA"));
+    let shop = (DnType::OrganizationName, DnValue::from("Shop"));
+    let (authority, issuer) = authority_named(&[name.clone(), shop.clone()]);
+    let (successor, rewritten) = authority_named(&[shop, name]);
+    let trusted = fs::read_to_string(path("ca")).unwrap() + &authority + &successor;
+    fs::write(path("ca"), trusted).unwrap();
+
+    let serial = [0x42; 20];
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.serial_number = Some(serial.to_vec().into());
+    let client = TlsSettings::new(path("client"), path("client.key")).ca(path("ca"));
+    let certificate = params.signed_by(&key, &issuer).unwrap();
+    fs::write(&client.certificate, certificate.pem()).unwrap();
+    write_key(&client.key, &key.serialize_pem(), 0o600);
+    let rules = TlsRules {
+        revocations: Some(path("crl.der")),
+        ..TlsRules::STANDARD
+    };
+    for (revoked, is_accepted) in [([0x43; 20], true), (serial, false)] {
+        write_revocation_of(&revoked, directory.path(), &rewritten);
+        let listener = Tls::open_with(CLIENTS, own.clone(), rules.clone()).unwrap();
+        assert_eq!(accepts(&listener, client_of(&client)).await, is_accepted);
     }
 }
 
