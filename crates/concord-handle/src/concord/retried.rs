@@ -9,7 +9,7 @@ use concord_core::request::Request;
 use concord_core::txn::Txn;
 
 use super::write_id::next_write_id;
-use super::{Concord, call};
+use super::{Concord, by_backend, call};
 use crate::error::{Error, ErrorKind};
 use crate::txn::{StepResult, Transaction};
 
@@ -27,6 +27,27 @@ pub(crate) fn refused_before() -> Error {
 }
 
 impl Concord {
+    /// Returns whether this node has applied a request of the caller under this idempotency key, and still has its reply.
+    /// `false` proves nothing: the node may lag, and a remote handle does not ask.
+    #[cfg_attr(
+        not(feature = "embedded"),
+        expect(unused_variables, reason = "only a node has the replies")
+    )]
+    pub(crate) fn knows_reply(&self, idempotency_key: &[u8]) -> bool {
+        by_backend! { self,
+            local => {
+                let Ok(key) = concord_core::IdempotencyKey::new(idempotency_key.to_vec()) else {
+                    return false;
+                };
+                let service = local.service();
+                let view = &service.node().published().view;
+                let sender = service.principal_id(local.caller(), view);
+                sender.is_ok_and(|sender| view.has_reply(sender, &key))
+            },
+            _ => false,
+        }
+    }
+
     /// I33: returns whether an earlier attempt of the current request has committed its closure. If none has, no delayed
     /// one can. Call it before you refuse the request because of what the closure has read.
     pub(crate) async fn has_committed_before(&self) -> Result<bool, Error> {

@@ -329,7 +329,8 @@ impl Queued<'_> {
 
     /// Deletes the key unless it is the first one.
     async fn leave(&self) -> Result<Position, Error> {
-        Ok(match self.delete_unless_first().await?.succeeded {
+        let delete = |concord: Concord| async move { self.delete_unless_first(&concord).await };
+        Ok(match self.concord().undoing(delete).await?.succeeded {
             true => Position::First,
             false => Position::Gone,
         })
@@ -342,11 +343,18 @@ impl Queued<'_> {
         if self.poll.is_none() || self.wait.is_zero() {
             return Ok(false);
         }
-        let done = self.delete_unless_first().await?;
-        Ok(matches!(done.results.first(), Some(StepResult::Transacted(delete)) if delete.succeeded))
+        // The store remembers a reply only for its sender, which was the node if the rate of the caller was spent.
+        for sender in [Some(self.concord().clone()), self.concord().unrestricted()] {
+            let Some(sender) = sender else { continue };
+            let done = self.delete_unless_first(&sender).await?;
+            if matches!(done.results.first(), Some(StepResult::Transacted(delete)) if delete.succeeded) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
-    async fn delete_unless_first(&self) -> Result<Transacted, Error> {
+    async fn delete_unless_first(&self, sender: &Concord) -> Result<Transacted, Error> {
         let token = self.entered.token;
         let is_own = || key(self.claim.key()).create_revision().is(token);
         let before = Revision::new(token.get().saturating_sub(1));
@@ -360,11 +368,7 @@ impl Queued<'_> {
                     .then(key(self.claim.key()).delete()),
             );
         let idempotency_key = self.poll.map(|poll| poll.exit_key(token));
-        let write = |concord: Concord| {
-            let (txn, idempotency_key) = (txn.clone(), idempotency_key.as_deref());
-            async move { send(&concord, txn, idempotency_key).await }
-        };
-        self.concord().undoing(write).await
+        send(sender, txn, idempotency_key.as_deref()).await
     }
 
     fn held(&self, lease: Leased) -> Held {

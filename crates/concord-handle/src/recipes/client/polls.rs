@@ -21,7 +21,7 @@ use crate::error::{Error, ErrorKind};
 use crate::recipes::claim::Application;
 use crate::txn::{Transaction, key};
 
-/// The number of series whose position a node keeps. For any other one, it follows the replies from the beginning.
+/// The number of series whose position a node keeps. For any other one, it searches from the beginning.
 const POSITIONS_MAX: usize = 4_096;
 
 /// All requests of a client that have one idempotency key and the same content.
@@ -86,7 +86,7 @@ impl<'a> Polls<'a> {
     pub(super) async fn acquire(&self) -> Result<Held, Error> {
         let application = self.application;
         let deadline = Instant::now() + application.concord.request_timeout();
-        let mut number = self.position();
+        let mut number = self.last_answered(self.position());
         loop {
             let poll = self.poll(number);
             match application.attempt(self.wait, Some(&poll)).await? {
@@ -150,6 +150,23 @@ impl<'a> Polls<'a> {
     fn position(&self) -> u64 {
         let positions = self.application.concord.poll_positions().lock();
         positions.get(&self.digest).copied().unwrap_or(0)
+    }
+
+    /// Skips the polls that other nodes have made since this one. Otherwise each of them would cost a write here.
+    ///
+    /// A key is used only after all earlier ones have failed, so any used key is a correct start.
+    fn last_answered(&self, mut number: u64) -> u64 {
+        let mut step = 1;
+        while step > 0 {
+            let later = self.poll(number + step);
+            if self.application.concord.knows_reply(&later.entry_key) {
+                number += step;
+                step *= 2;
+            } else {
+                step /= 2;
+            }
+        }
+        number
     }
 
     fn advance_to(&self, number: u64) {

@@ -157,6 +157,33 @@ async fn polls_with_one_idempotency_key_get_the_lock_once_at_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_node_continues_a_long_series_of_polls_without_repeating_it() {
+    const POLLS: u64 = 40;
+    let cluster = Cluster::start(3).await;
+    let (first, other) = (&cluster.url(0), &cluster.url(1));
+    let (key, body) = ("idempotency-key: one", &json!({"ttl": "5m", "wait": "1ms"}));
+    let rival = take(first).await;
+    for _ in 0..POLLS {
+        assert_eq!(request(first, "POST locks/x", key, body).await.status, 412);
+    }
+    release(first, &rival).await;
+    // After this read, the other node has applied all polls.
+    assert_eq!(holder(other).await, Json::Null);
+    let applied = || cluster.node(1).status().unwrap().applied_index.get();
+    let before = applied();
+    let held = data(&request(other, "POST locks/x", key, body).await);
+    assert!(applied() < before + POLLS / 2, "{before} to {}", applied());
+
+    release(other, &held).await;
+    assert_eq!(
+        request(&cluster.url(2), "POST locks/x", key, body).await.status,
+        412
+    );
+    assert_eq!(holder(other).await, Json::Null);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_spent_quota_answers_no_later_poll_with_the_same_key_at_any_node() {
     let cluster = Cluster::start_with_auth(3).await;
     let url = &cluster.url(0);
@@ -183,6 +210,35 @@ async fn a_spent_quota_answers_no_later_poll_with_the_same_key_at_any_node() {
     for place in [2, 0] {
         assert_eq!(data(&poll(place).await)["token"], held["token"]);
     }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_poll_that_gives_up_under_a_spent_rate_does_not_spend_its_key() {
+    let cluster = Cluster::start_with_auth(1).await;
+    let url = &cluster.url(0);
+    root(url, "POST", "/tenants", r#"{"id":"acme"}"#).await;
+    let issued = root(url, "POST", "/tokens", r#"{"roles":["tenant_acme"]}"#).await;
+    let token = issued["token"].as_str().unwrap();
+    let rival = root(url, "POST", "/locks/acme%23x", r#"{"ttl":"5m"}"#).await;
+    let headers = format!("authorization: Bearer {token}\r\nidempotency-key: one");
+    let body = json!({"ttl": "5m", "wait": "3s"});
+    let poll = || request(url, "POST locks/acme%23x", &headers, &body);
+    let spend_rate = async {
+        until_in_line(&cluster.node(0).lock("acme#x"), 2).await;
+        root(url, "PATCH", "/tenants/acme", r#"{"max_ops_per_sec":0}"#).await;
+    };
+    let (refused, _) = tokio::join!(poll(), spend_rate);
+    assert_ne!(refused.status, 200);
+
+    root(url, "PATCH", "/tenants/acme", r#"{"max_ops_per_sec":1000}"#).await;
+    let release = format!("/locks/acme%23x?lease={}", rival["lease"]);
+    root(url, "DELETE", &release, "").await;
+    let mut reply = poll().await;
+    while reply.status == 429 {
+        reply = poll().await;
+    }
+    data(&reply);
     cluster.stop().await;
 }
 
