@@ -55,6 +55,8 @@ pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, 
         if token.is_none()
             && has_variables
             && args.may_use_token_file_variable
+            // A certificate can name the caller, and a token would take its place.
+            && args.tls.client_cert.is_none()
             && let Some((path, token)) = token_of_file_variable()
         {
             return Ok(connect(token.as_deref().map(String::as_str))?.with_token_file(&path));

@@ -8,7 +8,8 @@ use clap::{Args, ValueHint};
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct UserArgs {
     /// Log in as this user instead of sending a token. The password comes from `--password-file`, the variable
-    /// `CONCORD_PASSWORD` or the terminal.
+    /// `CONCORD_PASSWORD` or the terminal. Without this flag, the variable `CONCORD_USER` names the user, if the command
+    /// has a password and no token.
     #[arg(
         long,
         value_name = "NAME",

@@ -429,6 +429,20 @@ async fn a_rotated_token_does_not_stop_the_command_but_a_removal_meanwhile_does(
 }
 
 #[tokio::test]
+async fn an_expiry_and_the_return_get_a_note() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let mut command = register(node, &[&["--ttl", "3s"], &ECHO[..]].concat());
+    assert_eq!(command.line(), "in");
+    command.signal(Signal::STOP);
+    unlisted(node).await;
+    command.signal(Signal::CONT);
+    wait_for_note(&mut command, "`one` has expired");
+    wait_for_note(&mut command, "`one` is listed now");
+    stop(command).await;
+}
+
+#[tokio::test]
 async fn a_spent_quota_does_not_stop_the_command() {
     let site = site_with_tenant().await;
     let mut command = register_as_member(&site, "3s");

@@ -193,6 +193,13 @@ async fn command_line_works_through_https_with_a_client_certificate() {
     .await;
     assert_eq!(stdout(&run(&tls, &["get", "k"])), "v\n");
     assert!(stdout(&run(&tls, &["status"])).contains(&format!("https://{}", node.http)));
+    let beside_variable = concord()
+        .env("CONCORD_TOKEN_FILE", dir.path().join("missing"))
+        .args(["--endpoints", &node.http.to_string(), "get", "k"])
+        .args(tls)
+        .output()
+        .unwrap();
+    assert_eq!(stderr(&beside_variable), "", "the file is not read");
     // Without a certificate nothing can have been written, and the message says so.
     let output = run(
         &["--ca-cert", &ca],

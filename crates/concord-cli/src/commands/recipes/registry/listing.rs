@@ -33,6 +33,7 @@ pub(super) struct Listing<'a> {
 /// What the failures of one note have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
+    Expiry,
     Outage,
     Refusal(ErrorKind),
 }
@@ -89,8 +90,16 @@ impl<'a> Listing<'a> {
             let began = Instant::now();
             let was_listed = self.registrar.listed().is_some();
             let error = match self.registrar.advance().await {
+                Ok(()) if was_listed => {
+                    note(&format!(
+                        "`{}` has expired, so it is being listed again",
+                        self.args.instance
+                    ));
+                    self.noted = Some(Cause::Expiry);
+                    continue;
+                }
                 Ok(()) => {
-                    if self.noted.take().is_some() && !was_listed {
+                    if self.noted.take().is_some() {
                         note(&format!("`{}` is listed now", self.args.instance));
                     }
                     self.print_first()?;
@@ -153,7 +162,7 @@ impl<'a> Listing<'a> {
 
     async fn pause_after(&self, error: &Error) {
         match self.cause_of(error) {
-            Cause::Outage => sleep(RETRY_PAUSE).await,
+            Cause::Expiry | Cause::Outage => sleep(RETRY_PAUSE).await,
             Cause::Refusal(_) => sleep(REFUSAL_PAUSE).await,
         }
     }
