@@ -174,6 +174,22 @@ def test_an_observer_continues_in_an_empty_store(remote, node, tmp_path):
         assert [it.instance for it in background(next, lists).result(PATIENCE)] == ["b"]
 
 
+def test_an_observer_continues_in_a_store_with_a_higher_revision(remote, node, tmp_path):
+    with Node(tmp_path / "other") as other:
+        wait_for(other.is_ready)
+        for number in range(20):
+            other.call("PUT", "/kv/n", {"value": number})
+    node.call("PUT", "/services/web/instances/a", {"value": 1, "ttl": PATIENCE})
+    with remote.registry().watch("web") as lists:
+        assert len(next(lists)) == 1
+        node.kill()
+        following = background(next, lists)
+        shutil.rmtree(tmp_path / "node")
+        (tmp_path / "other").rename(tmp_path / "node")
+        node.start()
+        assert following.result(PATIENCE) == []
+
+
 def test_an_expired_instance_returns_when_its_quota_has_room_again(relayed, relay, remote, node, caplog):
     subprocess.run(["concord", "--endpoints", node.url, "tenant", "create", "shop", "--max-keys", "1"], check=True)
     with relayed.registry(ttl=TTL).register("shop#web", "a", 1) as registration:

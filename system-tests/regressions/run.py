@@ -35,6 +35,7 @@ PYTHON_TESTS = [
     "test_registry.py::test_a_registration_does_not_take_its_earlier_lease_in_a_backup_for_a_replacement",
     "test_registry.py::test_a_registration_outlasts_its_predecessor_in_a_backup",
     "test_registry.py::test_an_observer_continues_in_an_empty_store",
+    "test_registry.py::test_an_observer_continues_in_a_store_with_a_higher_revision",
     "test_credentials.py::test_a_token_file_is_read_as_the_command_line_reads_it",
 ]
 # The exit codes of pytest. Any other one means that it has not found or not imported the test.

@@ -91,6 +91,8 @@ class Observer:
                 await (self._read() if self._is_outdated else self._poll())
                 outage.end()
             except Unavailable as error:
+                # Another store may answer next, and its history can have this position too.
+                self._is_outdated = True
                 await outage.pause(error)
 
     async def _read(self) -> None:
