@@ -6,6 +6,7 @@ import pickle
 import re
 import signal
 import subprocess
+import sys
 import time
 
 import celery
@@ -435,6 +436,17 @@ def test_a_worker_that_starts_on_a_full_disk_waits_without_reconnecting(shop, re
     wait_for(lambda: len(refused) > 3)
     relay.intercept = lambda *_: None
     assert get(result) == 1 and "Connection to broker lost" not in shop.log()
+
+
+def test_a_producer_does_not_wait_for_a_full_disk(shop, relay, remote, monkeypatch):
+    monkeypatch.delitem(sys.modules, "celery.apps.worker", raising=False)
+    shop = shop(relay.url.replace("http", "concord"))
+    full = rejection(503, "overloaded", retryable=True, reason="disk_full")
+    relay.intercept = lambda path, _: path.endswith("/txn") and full
+    began = time.monotonic()
+    with pytest.raises(OperationalError, match="overloaded"):
+        shop.s("echo", 1).delay()
+    assert time.monotonic() - began < 10
 
 
 def test_a_result_reaches_its_caller_although_the_search_for_dropped_ones_fails(shop, relay, remote, monkeypatch):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
+import sys
 import time
 import uuid
 from collections.abc import Callable
@@ -28,7 +29,6 @@ from ._broadcasts import BroadcastFeed
 from ._consumer import Consumer
 from ._feed import Feed
 from ._prefetch import Prefetch
-from ._revocations import has_worker
 from ._settlements import Settlements
 from ._store import count_keys, kombu_errors, queue_name
 from ._topology import QueueOptions
@@ -252,13 +252,15 @@ class Channel(StdChannel):
 
     def _set_up(self, write_bindings: Callable[[], T]) -> T:
         """A worker repeats a refused write until its timeout, as on a full disk. Celery would reconnect at once."""
+        # Since Celery 5.6, a producer imports `celery.worker` too, so `has_worker` cannot tell them apart.
+        is_worker = "celery.apps.worker" in sys.modules
         deadline = steady_clock() + self._client.settings.timeout
         with kombu_errors(self._client):
             while True:
                 try:
                     return write_bindings()
                 except Error as error:
-                    if not (is_throttled(error) and has_worker() and steady_clock() < deadline):
+                    if not (is_throttled(error) and is_worker and steady_clock() < deadline):
                         raise
                 time.sleep(_REFUSED_PAUSE_SECONDS)
 
