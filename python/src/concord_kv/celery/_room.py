@@ -1,13 +1,15 @@
 """How full the store is. New tasks are refused before its limit, so that workers have room to finish the others."""
 
 import functools
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from .._client import Client
 from .._errors import Error
 from .._log import log
+from .._operations import queues
 from .._times import steady_clock
-from ._store import read
+from ._store import count_keys, read
 
 # The parts of the limit up to which tasks are accepted: new ones, and those of a running task or of a begun group.
 NEW_WORK = 7 / 8
@@ -15,6 +17,10 @@ BEGUN_WORK = 15 / 16
 # The store is near its limit if this many further messages of a size would take it beyond this part.
 _NEAR_MESSAGES = 64
 _NEAR_PART = 13 / 16
+# Links at the end of a queue stay until their batch ends, so they must leave room for its results and its groups.
+# Above the first part of the limit, the messages in a queue may take the second one.
+_BACKLOG_FROM_PART = 1 / 4
+_BACKLOG_PART = 1 / 8
 # A process reads the size again after this time, or when it has sent this part of the limit.
 _READ_SECONDS = 1
 _READ_PART = 256
@@ -47,6 +53,8 @@ class Room:
         # When a write of a task was first refused, unless another one has succeeded since.
         self.full_since: float | None = None
         self._sent = 0
+        # The waiting jobs of some queues. These counts are as old as the size, at most.
+        self._waiting: dict[str, int] = {}
         self._next_read = 0.0
         self._refused_until = 0.0
 
@@ -67,6 +75,7 @@ class Room:
             answer, self._refused_until = {"limit_bytes": None}, steady_clock() + _REFUSED_SECONDS
         size = Size(answer["data_bytes"], answer["limit_bytes"]) if answer["limit_bytes"] else None
         self.size, self._sent, self._next_read = size, 0, steady_clock() + _READ_SECONDS
+        self._waiting = {}
         return size
 
     def has(self, need: Need) -> bool:
@@ -77,14 +86,18 @@ class Room:
         self._sent += need.size
         return size is None or size.data < size.limit * need.part
 
-    def is_near_limit(self, message_bytes: int) -> bool:
-        """Whether messages of this size must not accumulate. It counts the bytes of the write that follows."""
+    def is_near_limit(self, message_bytes: int, names: Iterable[str]) -> bool:
+        """Whether such messages must not accumulate in these queues. It counts the bytes of the write that follows."""
         size = self.read() if self._is_outdated() else self.size
         self._sent += message_bytes
         if size is None:
             # A store that hides its size may be nearly full.
             return steady_clock() < self._refused_until
-        return size.data + _NEAR_MESSAGES * message_bytes > size.limit * _NEAR_PART
+        if size.data + _NEAR_MESSAGES * message_bytes > size.limit * _NEAR_PART:
+            return True
+        if size.data <= size.limit * _BACKLOG_FROM_PART:
+            return False
+        return sum(map(self._count_waiting, names)) * message_bytes > size.limit * _BACKLOG_PART
 
     def note_full(self, seconds: float) -> float:
         """Returns since when the store is full. Tasks share that wait, or the queues would hardly drain."""
@@ -99,6 +112,12 @@ class Room:
             f"the store has {data} of {limit} bytes, and keeps the rest for tasks that it has accepted: let workers "
             "empty the queues, store fewer results, delete other data, or raise the limit with `concord cluster limit`",
         )
+
+    def _count_waiting(self, name: str) -> int:
+        waiting = self._waiting
+        if name not in waiting:
+            waiting[name] = count_keys(self._client, queues.key(name, "waiting#"))
+        return waiting[name]
 
     def _is_outdated(self) -> bool:
         size = self.size
