@@ -190,6 +190,21 @@ def test_an_observer_continues_in_a_store_with_a_higher_revision(remote, node, t
         assert following.result(PATIENCE) == []
 
 
+def test_an_observer_whose_polls_are_refused_warns_and_reads_no_list(relayed, relay, caplog):
+    with relayed.registry().watch("web") as lists:
+        assert next(lists) == []
+        requests = []
+
+        def refuse(*request):
+            requests.append(repr(request))
+            return (503, b"<html>") if "/watch" in repr(request) else None
+
+        relay.intercept = refuse
+        background(next, lists, None)
+        wait_for(lambda: "waits for the store" in caplog.text)
+        assert not any("/services" in request for request in requests)
+
+
 def test_an_expired_instance_returns_when_its_quota_has_room_again(relayed, relay, remote, node, caplog):
     subprocess.run(["concord", "--endpoints", node.url, "tenant", "create", "shop", "--max-keys", "1"], check=True)
     with relayed.registry(ttl=TTL).register("shop#web", "a", 1) as registration:

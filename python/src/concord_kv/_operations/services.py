@@ -57,6 +57,8 @@ class Observer:
         self._has_started = False
         # Whether the instances may differ from the last list.
         self._is_outdated = True
+        # Whether a request has failed since the last list. Another store may answer then, and have this position too.
+        self._had_outage = False
         self._next_read = 0.0
         # A text, because the caller may change its list, and because Python counts 1 and True as equal.
         self._last = ""
@@ -91,8 +93,7 @@ class Observer:
                 await (self._read() if self._is_outdated else self._poll())
                 outage.end()
             except Unavailable as error:
-                # Another store may answer next, and its history can have this position too.
-                self._is_outdated = True
+                self._had_outage = True
                 await outage.pause(error)
 
     async def _read(self) -> None:
@@ -101,16 +102,18 @@ class Observer:
         self._next_read = steady_clock() + _LIST_INTERVAL_SECONDS
         found = await instances(self._client, self._service, self._level, self._scope)
         self._query["after"] = found.revision
-        self._is_outdated = False
+        self._is_outdated = self._had_outage = False
         content = repr([(it.instance, it.value, it.lease, it.token) for it in found])
         if content != self._last:
             self._last = content
             self._undelivered = found
 
     async def _poll(self) -> None:
+        # After an outage, a poll comes before the read: only the poll waits for a node that is behind the last list.
+        wait = _LIST_INTERVAL_SECONDS if self._had_outage else watches.POLL_SECONDS
         try:
-            page = await watches.read_page(self._client, self._query, watches.POLL_SECONDS, self._scope, self._level)
-            self._is_outdated = bool(page.events)
+            page = await watches.read_page(self._client, self._query, wait, self._scope, self._level)
+            self._is_outdated = self._had_outage or bool(page.events)
         except Error as error:
             # The history does not continue the position after compaction or a restore, or in another cluster.
             if error.code not in ("compacted", "future_revision"):
