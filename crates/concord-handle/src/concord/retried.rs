@@ -9,7 +9,7 @@ use concord_core::request::Request;
 use concord_core::txn::Txn;
 
 use super::write_id::next_write_id;
-use super::{Concord, by_backend, call};
+use super::{Concord, call};
 use crate::error::{Error, ErrorKind};
 use crate::txn::{StepResult, Transaction};
 
@@ -29,12 +29,9 @@ pub(crate) fn refused_before() -> Error {
 impl Concord {
     /// Returns whether this node has applied a request of the caller under this idempotency key, and still has its reply.
     /// `false` proves nothing: the node may lag, and a remote handle does not ask.
-    #[cfg_attr(
-        not(feature = "embedded"),
-        expect(unused_variables, reason = "only a node has the replies")
-    )]
+    #[cfg(feature = "embedded")]
     pub(crate) fn knows_reply(&self, idempotency_key: &[u8]) -> bool {
-        by_backend! { self,
+        super::by_backend! { self,
             local => {
                 let Ok(key) = concord_core::IdempotencyKey::new(idempotency_key.to_vec()) else {
                     return false;
