@@ -183,13 +183,17 @@ def test_chains_with_one_due_time_do_not_fill_the_store(shop, db, short_wait, ca
     assert [len(get(shop.app.AsyncResult(end))) for end in ends] == [4] * 60
 
 
-def test_waiting_links_leave_room_for_the_groups_of_prefetched_tasks(shop, db, short_wait):
+@pytest.mark.parametrize("queue_count", [1, 6])
+def test_waiting_links_leave_room_for_the_groups_of_prefetched_tasks(shop, db, short_wait, queue_count):
     set_limit(db, 4 * LIMIT)
     shop = shop()
+    queues = [f"queue{number}" for number in range(queue_count)]
     ends = [[f"save{parent}-{member}" for member in range(25)] for parent in range(24)]
-    for ids in ends:
-        (shop.s("grow", 8000) | group(shop.s("grow", 4).set(task_id=id) for id in ids)).delay()
-    shop.worker("--loglevel", "warning", app=short_wait, pool="prefork", concurrency=2)
+    for parent, ids in enumerate(ends):
+        queue = queues[parent % queue_count]
+        members = group(shop.s("grow", 4).set(task_id=id, queue=queue) for id in ids)
+        (shop.s("grow", 8000).set(queue=queue) | members).delay()
+    shop.worker("--loglevel", "warning", "--queues", ",".join(queues), app=short_wait, pool="prefork", concurrency=2)
     wait_for(lambda: is_drained(db))
     assert {id for ids in ends for id in ids} <= dict(shop.runs()).keys()
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -61,7 +61,7 @@ def _publish(transport: Transport, message: Fields, exchange: str, routing_key: 
     queues, has_listeners = _destinations(topology, exchange, routing_key, task_id)
     transport.revocations.store(_revocations.revoked_by(message, exchange))
     size = len(envelope["message"])
-    due = None if task_id is None else _due_time(client, message, size, map(topology.jobs_of, queues))
+    due = None if task_id is None else _due_time(client, message, size)
     steps = _job_steps(transport, envelope, queues, task_id, due)
     key = broadcast_key(topology.root, exchange) if has_listeners else None
     if key:
@@ -80,13 +80,13 @@ def _publish(transport: Transport, message: Fields, exchange: str, routing_key: 
                 raise
 
 
-def _due_time(client: Client, message: Fields, size: int, names: Iterable[str]) -> float | None:
+def _due_time(client: Client, message: Fields, size: int) -> float | None:
     """Returns `None` for a task that joins the end of its queue. So does a successor, while the store has room."""
     eta = _envelopes.due_time(message["headers"])
     if eta is not None:
         return eta
     parent_due: float | None = message["properties"].get(_envelopes.DUE_PROPERTY)
-    if parent_due is None or not room_of(client).is_near_limit(size, names):
+    if parent_due is None or not room_of(client).is_near_limit(size):
         return None
     return parent_due - _LEAD_SECONDS
 

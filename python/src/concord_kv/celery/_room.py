@@ -1,13 +1,11 @@
 """How full the store is. New tasks are refused before its limit, so that workers have room to finish the others."""
 
 import functools
-from collections.abc import Iterable
 from typing import NamedTuple
 
 from .._client import Client
 from .._errors import Error
 from .._log import log
-from .._operations import queues
 from .._times import steady_clock
 from ._store import count_keys, read
 
@@ -18,9 +16,9 @@ BEGUN_WORK = 15 / 16
 _NEAR_MESSAGES = 64
 _NEAR_PART = 13 / 16
 # Links at the end of a queue stay until their batch ends, so they must leave room for its results and its groups.
-# Above the first part of the limit, the messages in a queue may take the second one.
-_BACKLOG_FROM_PART = 1 / 4
-_BACKLOG_PART = 1 / 8
+# Above the first part of the limit, the messages in all queues together may take the second one.
+_BACKLOG_FROM_PART = 1 / 8
+_BACKLOG_PART = 1 / 16
 # A process reads the size again after this time, or when it has sent this part of the limit.
 _READ_SECONDS = 1
 _READ_PART = 256
@@ -53,8 +51,8 @@ class Room:
         # When a write of a task was first refused, unless another one has succeeded since.
         self.full_since: float | None = None
         self._sent = 0
-        # The waiting jobs of some queues. These counts are as old as the size, at most.
-        self._waiting: dict[str, int] = {}
+        # The jobs of all queues. This count is as old as the size, at most.
+        self._jobs: int | None = None
         self._next_read = 0.0
         self._refused_until = 0.0
 
@@ -75,7 +73,7 @@ class Room:
             answer, self._refused_until = {"limit_bytes": None}, steady_clock() + _REFUSED_SECONDS
         size = Size(answer["data_bytes"], answer["limit_bytes"]) if answer["limit_bytes"] else None
         self.size, self._sent, self._next_read = size, 0, steady_clock() + _READ_SECONDS
-        self._waiting = {}
+        self._jobs = None
         return size
 
     def has(self, need: Need) -> bool:
@@ -86,8 +84,8 @@ class Room:
         self._sent += need.size
         return size is None or size.data < size.limit * need.part
 
-    def is_near_limit(self, message_bytes: int, names: Iterable[str]) -> bool:
-        """Whether such messages must not accumulate in these queues. It counts the bytes of the write that follows."""
+    def is_near_limit(self, message_bytes: int) -> bool:
+        """Whether messages of this size must not accumulate. It counts the bytes of the write that follows."""
         size = self.read() if self._is_outdated() else self.size
         self._sent += message_bytes
         if size is None:
@@ -97,7 +95,7 @@ class Room:
             return True
         if size.data <= size.limit * _BACKLOG_FROM_PART:
             return False
-        return sum(map(self._count_waiting, names)) * message_bytes > size.limit * _BACKLOG_PART
+        return self._count_jobs() * message_bytes > size.limit * _BACKLOG_PART
 
     def note_full(self, seconds: float) -> float:
         """Returns since when the store is full. Tasks share that wait, or the queues would hardly drain."""
@@ -113,11 +111,12 @@ class Room:
             "empty the queues, store fewer results, delete other data, or raise the limit with `concord cluster limit`",
         )
 
-    def _count_waiting(self, name: str) -> int:
-        waiting = self._waiting
-        if name not in waiting:
-            waiting[name] = count_keys(self._client, queues.key(name, "waiting#"))
-        return waiting[name]
+    def _count_jobs(self) -> int:
+        """A job has two keys. The store leaves out those that the token may not read."""
+        jobs = self._jobs
+        if jobs is None:
+            jobs = self._jobs = count_keys(self._client, "@queue:") // 2
+        return jobs
 
     def _is_outdated(self) -> bool:
         size = self.size
