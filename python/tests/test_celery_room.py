@@ -194,8 +194,36 @@ def test_waiting_links_leave_room_for_the_groups_of_prefetched_tasks(shop, db, s
         members = group(shop.s("grow", 4).set(task_id=id, queue=queue) for id in ids)
         (shop.s("grow", 8000).set(queue=queue) | members).delay()
     shop.worker("--loglevel", "warning", "--queues", ",".join(queues), app=short_wait, pool="prefork", concurrency=2)
-    wait_for(lambda: is_drained(db))
-    assert {id for ids in ends for id in ids} <= dict(shop.runs()).keys()
+    wait_for(lambda: {id for ids in ends for id in ids} <= dict(shop.runs()).keys())
+
+
+@pytest.mark.parametrize("shape", ["chain", "long_chain", "group", "chord", "chord_in_chain"])
+def test_small_links_do_not_hold_many_chords_open(shop, db, short_wait, shape):
+    set_limit(db, 4 * LIMIT)
+    shop = shop()
+
+    def small():
+        return shop.s("grow", 4)
+
+    slow_member = {
+        "chain": lambda: small() | small(),
+        "long_chain": lambda: small() | small() | small() | small(),
+        "group": lambda: small() | small() | group(small(), small()),
+        "chord": lambda: chord([small(), small()], small()),
+        "chord_in_chain": lambda: small() | chord([small() | small(), small()], small()) | small(),
+    }[shape]
+    for number in range(40):
+        members = [shop.s("grow", 150_000).set(ignore_result=True), slow_member()]
+        chord(members, shop.s("grow", 4).set(task_id=f"body{number}")).delay()
+    shop.worker("--loglevel", "warning", app=short_wait, pool="prefork", concurrency=2)
+    sizes = []
+
+    def have_all_bodies_run():
+        sizes.append(store_size(db))
+        return {f"body{number}" for number in range(40)} <= dict(shop.runs()).keys()
+
+    wait_for(have_all_bodies_run)
+    assert max(sizes) < 3 * LIMIT
 
 
 @pytest.mark.parametrize(("other_eighths", "tasks"), [(5, 200), (7, 70)])

@@ -32,12 +32,14 @@ PYTHON_TESTS = [
     "test_celery_room.py::test_a_link_is_not_as_old_as_its_parent_while_the_store_has_room",
     "test_celery_room.py::test_chains_with_one_due_time_do_not_fill_the_store",
     "test_celery_room.py::test_waiting_links_leave_room_for_the_groups_of_prefetched_tasks",
+    "test_celery_room.py::test_small_links_do_not_hold_many_chords_open",
     "test_celery_room.py::test_fresh_results_leave_room_for_the_writes_of_the_application",
     "test_registry.py::test_an_expired_instance_returns_when_its_quota_has_room_again",
     "test_registry.py::test_a_registration_does_not_take_its_earlier_lease_in_a_backup_for_a_replacement",
     "test_registry.py::test_a_registration_outlasts_its_predecessor_in_a_backup",
     "test_registry.py::test_an_observer_continues_in_an_empty_store",
     "test_registry.py::test_an_observer_continues_in_a_store_with_a_higher_revision",
+    "test_registry.py::test_an_observer_whose_polls_are_refused_warns_and_reads_no_list",
     "test_credentials.py::test_a_token_file_is_read_as_the_command_line_reads_it",
 ]
 # The exit codes of pytest. Any other one means that it has not found or not imported the test.

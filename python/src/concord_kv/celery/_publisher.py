@@ -86,7 +86,7 @@ def _due_time(client: Client, message: Fields, size: int) -> float | None:
     if eta is not None:
         return eta
     parent_due: float | None = message["properties"].get(_envelopes.DUE_PROPERTY)
-    if parent_due is None or not room_of(client).is_near_limit(size):
+    if parent_due is None or not room_of(client).is_near_limit(size, _work.holds_chord_open()):
         return None
     return parent_due - _LEAD_SECONDS
 

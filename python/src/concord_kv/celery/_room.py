@@ -84,7 +84,7 @@ class Room:
         self._sent += need.size
         return size is None or size.data < size.limit * need.part
 
-    def is_near_limit(self, message_bytes: int) -> bool:
+    def is_near_limit(self, message_bytes: int, holds_chord_open: bool) -> bool:
         """Whether messages of this size must not accumulate. It counts the bytes of the write that follows."""
         size = self.read() if self._is_outdated() else self.size
         self._sent += message_bytes
@@ -95,7 +95,8 @@ class Room:
             return True
         if size.data <= size.limit * _BACKLOG_FROM_PART:
             return False
-        return self._count_jobs() * message_bytes > size.limit * _BACKLOG_PART
+        # The size of the message says nothing about the parts that its chord has stored.
+        return holds_chord_open or self._count_jobs() * message_bytes > size.limit * _BACKLOG_PART
 
     def note_full(self, seconds: float) -> float:
         """Returns since when the store is full. Tasks share that wait, or the queues would hardly drain."""

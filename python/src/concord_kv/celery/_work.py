@@ -86,9 +86,29 @@ def pass_on_position(task: Any, **_: Any) -> None:
     request.concord_chain = list(request.chain or ())
     if (due := (request.properties or {}).get(DUE_PROPERTY)) is None:
         return
+    request.concord_holds_chord = _has_chord_member([*request.concord_chain, request.chord])
     successors = [*request.concord_chain[-1:], *(request.callbacks or ()), *(request.errbacks or ()), request.chord]
     for signature in filter(None, successors):
         signature["options"] = {**(signature.get("options") or {}), DUE_PROPERTY: due}
+
+
+def _has_chord_member(part: object) -> bool:
+    """Whether a chord waits for one of these signatures, or for one that is nested in them."""
+    if isinstance(part, list | tuple):
+        return any(map(_has_chord_member, part))
+    if not isinstance(part, dict):
+        return False
+    options = part.get("options") or {}
+    # The keyword arguments of a plain task belong to the application.
+    nested = part["kwargs"] if part.get("subtask_type") else {}
+    inner = [options.get("chain"), *(nested.get(name) for name in ("tasks", "header", "body"))]
+    return bool(options.get("chord")) or _has_chord_member(inner)
+
+
+def holds_chord_open() -> bool:
+    """Whether a chord keeps its stored parts until the successors of the running task have ended."""
+    work = current()
+    return work is not None and bool(work.request.get("concord_holds_chord"))
 
 
 def admit(client: Client, size: int, group: object) -> None:
