@@ -55,10 +55,12 @@ def space_returns(site: Site) -> str:
     for number in range(14):
         site.write(node, f"large:{number % 2}", VALUE_BYTES)
     fill(node, 4 * MIB)
-    while not node.is_full():
-        site.write(node, "large:0", 50_000)
-    # A snapshot fails in this time.
+    # A further write could meet the full disk, and would then shorten the history with good reason.
+    assert node.call("POST", "/cluster/snapshot").status >= 500
+    wait("the disk is full", node.is_full)
+    # The node measures the disk in this time.
     time.sleep(5)
+    assert node.has_all_history()
     (node.mount / "other").unlink()
     site.write(node, "large:0", VALUE_BYTES)
     assert node.has_all_history(), f"the history was cut with {node.free_bytes() // MIB} MiB free"
