@@ -208,7 +208,7 @@ def test_small_links_do_not_hold_many_chords_open(shop, db, short_wait, shape):
     slow_member = {
         "chain": lambda: small() | small(),
         "long_chain": lambda: small() | small() | small() | small(),
-        "group": lambda: small() | small() | group(small(), small()),
+        "group": lambda: group(small() | small(), small() | small()),
         "chord": lambda: chord([small(), small()], small()),
         "chord_in_chain": lambda: small() | chord([small() | small(), small()], small()) | small(),
     }[shape]
