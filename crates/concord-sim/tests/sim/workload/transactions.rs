@@ -284,6 +284,7 @@ impl Outcomes {
 #[test]
 fn transactions_of_both_handles_are_serializable_during_faults() {
     use crate::plan::{Fault, Plan};
+    let mut audits = 0;
     // The first seed starts with an older machine version.
     for seed in [4, 11] {
         let mut plan = Plan::from_seed(seed);
@@ -297,7 +298,6 @@ fn transactions_of_both_handles_are_serializable_during_faults() {
         for mark in [
             "embedded transaction committed",
             "remote transaction committed",
-            "transaction audited",
             "row updated",
         ] {
             assert!(marks.contains_key(mark), "{mark} never happened: {marks:?}");
@@ -306,5 +306,9 @@ fn transactions_of_both_handles_are_serializable_during_faults() {
             marks["transaction attempted"] > marks["checked: transaction"],
             "no conflict"
         );
+        audits += marks.get("transaction audited").copied().unwrap_or(0);
     }
+    // An audit reads slowly, so a run with many conflicts may complete none. And a seed fixes the schedule only in the
+    // build of `cargo xtask sim`.
+    assert!(audits > 0, "no audit has completed");
 }
