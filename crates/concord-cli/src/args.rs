@@ -367,9 +367,9 @@ pub(crate) struct ClientArgs {
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
-    /// A file with the token to use. Without it, the token in the variable `CONCORD_TOKEN` is used, or else the
-    /// file that `CONCORD_TOKEN_FILE` names. There is no flag for the token itself, because other users could see it in
-    /// the list of processes.
+    /// A file with the token to use. Without it, the token in the variable `CONCORD_TOKEN` is used. A command with no
+    /// token, user or client certificate reads the file that `CONCORD_TOKEN_FILE` names. There is no flag for the token
+    /// itself, because other users could see it in the list of processes.
     #[arg(long, value_name = "PATH", help_heading = "Connection")]
     pub(crate) token_file: Option<PathBuf>,
     /// Whether `CONCORD_TOKEN_FILE` belongs to the cluster of this command.
