@@ -66,9 +66,10 @@ def test_a_list_of_cfssl_revokes_its_certificate_and_no_other(tmp_path, monkeypa
         assert can_write(node, "valid")
 
 
-def test_a_list_of_cfssl_still_applies_when_the_renewed_authority_is_trusted_too(tmp_path, monkeypatch):
+@pytest.mark.parametrize("offset", [0, 2**150], ids=["counted", "random"])
+def test_a_list_of_cfssl_still_applies_when_the_renewed_authority_is_trusted_too(tmp_path, monkeypatch, offset):
     monkeypatch.chdir(tmp_path)
-    serials = {name: 2**150 + serial for name, serial in SERIALS.items()}
+    serials = {name: offset + serial for name, serial in SERIALS.items()}
     create_certificates("/O=Shop/CN=Shop CA/emailAddress=ops@shop.example", serials)
     (tmp_path / "serials").write_text(f"{serials['revoked']}\n")
     (tmp_path / "list.der").write_bytes(base64.b64decode(run("cfssl", "gencrl", "serials", "ca.pem", "ca.key")))

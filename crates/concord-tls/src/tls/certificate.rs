@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use concord_core::ids::NodeId;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 
 use super::authority::NamePart;
 use crate::limits::CERTIFICATE_WARNING_DAYS;
@@ -132,6 +132,7 @@ fn hexadecimal(text: &str) -> Option<u128> {
 }
 
 const INTEGER: u8 = 0x02;
+const BITS: u8 = 0x03;
 const OID: u8 = 0x06;
 const UTF8: u8 = 0x0c;
 const PRINTABLE: u8 = 0x13;
@@ -215,6 +216,50 @@ pub(super) fn revoked_serials(mut der: &[u8]) -> Option<(Vec<RawPart<'_>>, Vec<&
         }
     }
     Some((name_parts(issuer)?, serials))
+}
+
+/// Returns whether the key of this authority has signed a certificate or a revocation list, with one of these algorithms.
+pub(super) fn is_signed_by(
+    der: &[u8],
+    authority: &[u8],
+    algorithms: &[&dyn SignatureVerificationAlgorithm],
+) -> bool {
+    let (Some((message, signature)), Some(key)) = (signed_part(der), public_key(authority)) else {
+        return false;
+    };
+    algorithms.iter().any(|algorithm| {
+        *algorithm.public_key_alg_id() == *key.algorithm
+            && *algorithm.signature_alg_id() == *signature.algorithm
+            && algorithm
+                .verify_signature(key.bits, message, signature.bits)
+                .is_ok()
+    })
+}
+
+/// A public key or a signature.
+struct AlgorithmAndBits<'a> {
+    algorithm: &'a [u8],
+    bits: &'a [u8],
+}
+
+fn algorithm_and_bits(mut rest: &[u8]) -> Option<AlgorithmAndBits<'_>> {
+    Some(AlgorithmAndBits {
+        algorithm: take(&mut rest, SEQUENCE)?,
+        // The first byte is the number of unused bits.
+        bits: take(&mut rest, BITS)?.strip_prefix(&[0])?,
+    })
+}
+
+/// Returns the bytes that are signed in a certificate or a revocation list, and their signature.
+fn signed_part(mut der: &[u8]) -> Option<(&[u8], AlgorithmAndBits<'_>)> {
+    let whole = take(&mut der, SEQUENCE)?;
+    let mut rest = whole;
+    take(&mut rest, SEQUENCE)?;
+    Some((whole.get(..whole.len() - rest.len())?, algorithm_and_bits(rest)?))
+}
+
+fn public_key(der: &[u8]) -> Option<AlgorithmAndBits<'_>> {
+    algorithm_and_bits(take(&mut fields(der)?.rest, SEQUENCE)?)
 }
 
 /// Returns the text of a part of a name, unless its encoding is unknown or ambiguous.

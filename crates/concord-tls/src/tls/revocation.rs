@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use rustls::pki_types::CertificateDer;
 
-use super::certificate::{RawPart, issuer_and_serial, raw_subject, revoked_serials, text_of};
+use super::certificate::{RawPart, is_signed_by, issuer_and_serial, raw_subject, revoked_serials, text_of};
+use super::policy::provider;
 
 /// A serial number of this many bytes is random, so two authorities with similar names do not share it.
 const RANDOM_SERIAL_BYTES: usize = 8;
@@ -16,8 +17,9 @@ const RANDOM_SERIAL_BYTES: usize = 8;
 #[derive(Debug)]
 pub(super) struct RevocationList {
     issuer: Vec<Part>,
-    /// Whether `issuer` is the exact name of a trusted authority. Its short serial numbers then concern no other one.
-    is_exact: bool,
+    /// The trusted authority that has the exact name `issuer`, and has signed the list. Short serial numbers then concern no
+    /// authority with another name and another key.
+    signer: Option<CertificateDer<'static>>,
     serials: BTreeSet<Vec<u8>>,
 }
 
@@ -41,9 +43,12 @@ impl RevocationList {
     pub(super) fn read(der: &[u8], authorities: &[CertificateDer<'_>]) -> Option<Self> {
         let (issuer, serials) = revoked_serials(der)?;
         let issuer = name_of(&issuer);
-        let mut subjects = authorities.iter().filter_map(|authority| raw_subject(authority));
+        let signer = authorities.iter().find(|authority| {
+            raw_subject(authority).is_some_and(|subject| name_of(&subject) == issuer)
+                && has_signed(authority, der)
+        });
         Some(Self {
-            is_exact: subjects.any(|subject| name_of(&subject) == issuer),
+            signer: signer.map(|signer| signer.clone().into_owned()),
             issuer,
             serials: serials.into_iter().map(<[u8]>::to_vec).collect(),
         })
@@ -57,12 +62,22 @@ impl RevocationList {
             return false;
         }
         let issuer = name_of(&issuer);
-        // The name that a tool has rewritten may be the exact name of another authority, such as the issuer's successor.
-        if self.is_exact && serial.len() < RANDOM_SERIAL_BYTES {
-            return issuer == self.issuer;
+        if issuer == self.issuer {
+            return true;
         }
-        (self.issuer.iter()).all(|part| issuer.iter().any(|other| part.may_be(other)))
+        if !(self.issuer.iter()).all(|part| issuer.iter().any(|other| part.may_be(other))) {
+            return false;
+        }
+        // The rewritten name may be the exact name of the issuer's successor. cfssl renews an authority with the same key.
+        match &self.signer {
+            Some(signer) if serial.len() < RANDOM_SERIAL_BYTES => has_signed(signer, certificate),
+            Some(_) | None => true,
+        }
     }
+}
+
+fn has_signed(authority: &[u8], der: &[u8]) -> bool {
+    is_signed_by(der, authority, provider().signature_verification_algorithms.all)
 }
 
 impl Part {

@@ -260,7 +260,11 @@ async fn a_revocation_concerns_only_the_certificates_of_its_issuer() {
 
 /// Returns an authority whose name has these parts, in this order.
 fn authority_named(parts: &[(DnType, DnValue)]) -> (String, Issuer<'static, KeyPair>) {
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    authority_with(parts, KeyPair::generate().unwrap())
+}
+
+fn authority_with(parts: &[(DnType, DnValue)], key: KeyPair) -> (String, Issuer<'static, KeyPair>) {
+    let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name = DistinguishedName::new();
     for (kind, value) in parts {
@@ -279,7 +283,7 @@ async fn a_revocation_applies_however_its_tool_has_written_the_issuer() {
     let email = DnType::CustomDnType(vec![1, 2, 840, 113_549, 1, 9, 1]);
     let email = (email, DnValue::Ia5String("ops@shop.example".try_into().unwrap()));
     let (authority, issuer) = authority_named(&[name.clone(), shop.clone(), email.clone()]);
-    let (other_authority, _) = authority_named(std::slice::from_ref(&shop));
+    let (other_authority, other) = authority_named(std::slice::from_ref(&shop));
     let trusted = fs::read_to_string(path("ca")).unwrap() + &authority + &other_authority;
     fs::write(path("ca"), trusted).unwrap();
 
@@ -305,8 +309,8 @@ async fn a_revocation_applies_however_its_tool_has_written_the_issuer() {
         (vec![in_utf16, name.clone()], true),
         (vec![undecodable, name.clone()], true),
         (vec![organization("Other Shop".into()), name], false),
-        // The exact name of the other authority.
-        (vec![shop], false),
+        // The exact name of the other authority, which has not signed the list.
+        (vec![shop], true),
     ] {
         write_revocations(directory.path(), &authority_named(&parts).1);
         let listener = Tls::open_with(CLIENTS, own.clone(), rules.clone()).unwrap();
@@ -316,6 +320,9 @@ async fn a_revocation_applies_however_its_tool_has_written_the_issuer() {
             "{parts:?}"
         );
     }
+    write_revocations(directory.path(), &other);
+    let listener = Tls::open_with(CLIENTS, own, rules).unwrap();
+    assert!(accepts(&listener, client_of(&client)).await);
 }
 
 #[tokio::test]
@@ -325,25 +332,37 @@ async fn a_revocation_still_applies_when_a_successor_has_the_rewritten_name() {
     let name = (DnType::CommonName, DnValue::from("Shop CA"));
     let shop = (DnType::OrganizationName, DnValue::from("Shop"));
     let (authority, issuer) = authority_named(&[name.clone(), shop.clone()]);
-    let (successor, rewritten) = authority_named(&[shop, name]);
-    let trusted = fs::read_to_string(path("ca")).unwrap() + &authority + &successor;
-    fs::write(path("ca"), trusted).unwrap();
-
-    let serial = [0x42; 20];
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
-    params.serial_number = Some(serial.to_vec().into());
-    let client = TlsSettings::new(path("client"), path("client.key")).ca(path("ca"));
-    let certificate = params.signed_by(&key, &issuer).unwrap();
-    fs::write(&client.certificate, certificate.pem()).unwrap();
-    write_key(&client.key, &key.serialize_pem(), 0o600);
+    let same_key = || KeyPair::from_pem(&issuer.key().serialize_pem()).unwrap();
+    let rewritten_name = [shop, name];
+    let (renewed, rewritten) = authority_with(&rewritten_name, same_key());
+    let (rekeyed, successor) = authority_named(&rewritten_name);
+    let root = fs::read_to_string(path("ca")).unwrap();
     let rules = TlsRules {
         revocations: Some(path("crl.der")),
         ..TlsRules::STANDARD
     };
-    for (revoked, is_accepted) in [([0x43; 20], true), (serial, false)] {
-        write_revocation_of(&revoked, directory.path(), &rewritten);
-        let listener = Tls::open_with(CLIENTS, own.clone(), rules.clone()).unwrap();
-        assert_eq!(accepts(&listener, client_of(&client)).await, is_accepted);
+    let (short, random) = (&[0x42][..], &[0x42; 20][..]);
+    for (trusted, signer, serial, is_revoked) in [
+        (&renewed, &rewritten, short, true),
+        (&renewed, &rewritten, random, true),
+        (&rekeyed, &rewritten, short, true),
+        (&rekeyed, &rewritten, random, true),
+        (&rekeyed, &successor, short, false),
+        (&rekeyed, &successor, random, true),
+    ] {
+        fs::write(path("ca"), format!("{root}{authority}{trusted}")).unwrap();
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.serial_number = Some(serial.to_vec().into());
+        let client = TlsSettings::new(path("client"), path("client.key")).ca(path("ca"));
+        let certificate = params.signed_by(&key, &issuer).unwrap();
+        fs::write(&client.certificate, certificate.pem()).unwrap();
+        write_key(&client.key, &key.serialize_pem(), 0o600);
+        for (revoked, is_accepted) in [(&[0x43][..], true), (serial, !is_revoked)] {
+            write_revocation_of(revoked, directory.path(), signer);
+            let listener = Tls::open_with(CLIENTS, own.clone(), rules.clone()).unwrap();
+            let accepted = accepts(&listener, client_of(&client)).await;
+            assert_eq!(accepted, is_accepted, "{serial:?} {is_revoked}");
+        }
     }
 }
 
