@@ -56,6 +56,8 @@ pub(crate) struct State {
     pub(crate) session_usage: SessionUsage,
     pub(crate) leases: Tree,
     pub(crate) idempotency: Tree,
+    /// Derived from `idempotency`, after the last batch: the time of its oldest reply.
+    pub(crate) oldest_reply: Option<Timestamp>,
     /// See `store::write_ids`.
     pub(crate) write_ids: Tree,
     pub(crate) subscriptions: Tree,
@@ -152,6 +154,7 @@ impl State {
             session_usage: SessionUsage::default(),
             leases: Tree::new(),
             idempotency: Tree::new(),
+            oldest_reply: None,
             write_ids: Tree::new(),
             subscriptions: Tree::new(),
             policy: Tree::new(),

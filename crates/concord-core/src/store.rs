@@ -109,6 +109,7 @@ impl Store {
         idempotency: IdempotencyTable,
     ) -> Self {
         state.session_usage = sessions.usage();
+        state.oldest_reply = idempotency.oldest_time();
         state.expiry_bytes = expiry.counted_bytes();
         state.first_deadline = expiry.first();
         Self {
@@ -438,6 +439,7 @@ impl Machine for Store {
         }
         self.flush_usage();
         self.state.session_usage = self.sessions.usage();
+        self.state.oldest_reply = self.idempotency.oldest_time();
         self.state.expiry_bytes = self.expiry.counted_bytes();
         self.state.first_deadline = self.expiry.first();
         self.scratch.trim();

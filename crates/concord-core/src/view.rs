@@ -15,6 +15,7 @@ mod old_view;
 pub(crate) mod past;
 mod policy;
 mod recent;
+mod replies;
 mod restore;
 #[doc(hidden)]
 pub mod rewind;
@@ -28,10 +29,8 @@ use core::fmt;
 
 use crate::codec::reader::Reader;
 use crate::error::ErrorKind;
-use crate::idempotency::IdempotencyKey;
 use crate::ids::{LogIndex, Millis, Revision, Timestamp};
 use crate::key::KeyRange;
-use crate::policy::PrincipalId;
 use crate::record::{PinnedRecord, RecordRef};
 use crate::settings::Settings;
 use crate::state::{State, VersionCell};
@@ -320,13 +319,6 @@ impl ReadView {
         let mut state = State::clone(&self.state);
         state.revision = revision.min(state.revision).max(state.compact_revision);
         Self::new(Arc::new(state))
-    }
-
-    /// Returns whether the store has the reply to a request that this principal has sent under this idempotency key.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_reply(&self, sender: PrincipalId, key: &IdempotencyKey) -> bool {
-        self.state.idempotency.get(&key.name(sender)).is_some()
     }
 
     /// Returns the settings that the state machine uses.

@@ -7,6 +7,7 @@ mod index_checks;
 mod lifecycle;
 pub(crate) mod link;
 mod lookups;
+mod polls;
 mod steps;
 mod subscriptions;
 mod tables;

@@ -48,6 +48,12 @@ impl IdempotencyTable {
         Some((Timestamp::new(u64::from_be_bytes(*at)), name.to_vec()))
     }
 
+    /// Returns the time of the oldest name.
+    pub(super) fn oldest_time(&self) -> Option<Timestamp> {
+        let (entry, _) = self.by_age.first()?;
+        Some(Timestamp::new(u64::from_be_bytes(*entry.first_chunk()?)))
+    }
+
     /// Returns the bytes of the names and of their cells.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes

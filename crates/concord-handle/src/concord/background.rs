@@ -61,9 +61,6 @@ pub(super) struct Background {
     /// The lists that the observers of a node share.
     #[cfg(feature = "embedded")]
     feeds: feeds::Feeds,
-    /// How far the clients have got that poll for a lock with one idempotency key.
-    #[cfg(feature = "embedded")]
-    poll_positions: Mutex<std::collections::BTreeMap<[u8; 32], u64>>,
     /// The stamps that the owner of a shared directory has granted.
     #[cfg(feature = "embedded")]
     pub(super) stamps: super::shared::Issuer,
@@ -105,12 +102,6 @@ impl Concord {
     pub(crate) fn next_job_number(&self) -> u64 {
         let ids = &self.background().job_ids;
         ids.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
-    }
-
-    /// Returns the position of each series of polls, by its digest.
-    #[cfg(feature = "embedded")]
-    pub(crate) fn poll_positions(&self) -> &Mutex<std::collections::BTreeMap<[u8; 32], u64>> {
-        &self.background().poll_positions
     }
 
     /// Returns the pools of hosted workers.

@@ -264,6 +264,9 @@ calls! { local:
         = later!(local.tenants_with_services(plan, of_all));
     93 Reads staleness() -> Duration
         = Operation::ready(local.service().staleness(local.caller()));
+    #[cfg_attr(not(any(test, feature = "embedded")), expect(dead_code, reason = "only a guest sends it"))]
+    94 Reads last_poll(series: Bytes, first: Bytes) -> (u64, bool)
+        = Operation::ready(local.service().last_numbered_key(local.caller(), series, first));
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

@@ -27,21 +27,15 @@ pub(crate) fn refused_before() -> Error {
 }
 
 impl Concord {
-    /// Returns whether this node has applied a request of the caller under this idempotency key, and still has its reply.
-    /// `false` proves nothing: the node may lag, and a remote handle does not ask.
+    /// Returns where a series of polls stands, as far as the answering node has applied it: see
+    /// [`ReadView::last_numbered_key`](concord_core::ReadView::last_numbered_key).
     #[cfg(feature = "embedded")]
-    pub(crate) fn knows_reply(&self, idempotency_key: &[u8]) -> bool {
-        super::by_backend! { self,
-            local => {
-                let Ok(key) = concord_core::IdempotencyKey::new(idempotency_key.to_vec()) else {
-                    return false;
-                };
-                let service = local.service();
-                let view = &service.node().published().view;
-                let sender = service.principal_id(local.caller(), view);
-                sender.is_ok_and(|sender| view.has_reply(sender, &key))
-            },
-            _ => false,
+    pub(crate) async fn last_poll(&self, series: &[u8], first: &[u8]) -> Result<(u64, bool), Error> {
+        let [series, first] = [series, first].map(bytes::Bytes::copy_from_slice);
+        match call::last_poll(self, series, first).await {
+            // With a server before 0.11.0, the request repeats all earlier polls.
+            Err(error) if error.kind() == ErrorKind::Unsupported => Ok((0, false)),
+            found => found,
         }
     }
 

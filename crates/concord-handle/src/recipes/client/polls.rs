@@ -8,6 +8,9 @@
 //! ```
 //!
 //! Every copy follows the same replies, at any node, and so ends at the one write that has acquired the name.
+//!
+//! The store forgets its oldest replies, and a forgotten key could acquire the name again. So a request begins at the last key
+//! that the store remembers. It also moves on from an old refusal, so that the store remembers a key while the client polls.
 
 use std::time::Duration;
 
@@ -20,9 +23,6 @@ use crate::concord::new_lease::{derived_lease_id, digest_of};
 use crate::error::{Error, ErrorKind};
 use crate::recipes::claim::Application;
 use crate::txn::{Transaction, key};
-
-/// The number of series whose position a node keeps. For any other one, it searches from the beginning.
-const POSITIONS_MAX: usize = 4_096;
 
 /// All requests of a client that have one idempotency key and the same content.
 pub(super) struct Polls<'a> {
@@ -86,13 +86,16 @@ impl<'a> Polls<'a> {
     pub(super) async fn acquire(&self) -> Result<Held, Error> {
         let application = self.application;
         let deadline = Instant::now() + application.concord.request_timeout();
-        let mut number = self.last_answered(self.position());
+        // A key is used only after all earlier ones have failed, so any used key is a correct start.
+        let first_key = self.poll(0).entry_key;
+        let (start, is_start_old) = application.concord.last_poll(&self.digest, &first_key).await?;
+        let mut number = start;
         loop {
             let poll = self.poll(number);
             match application.attempt(self.wait, Some(&poll)).await? {
                 Outcome::Acquired(held) => return Ok(held),
+                Outcome::Taken if number == start && is_start_old => {}
                 Outcome::Taken => {
-                    self.advance_to(number);
                     let line = application.line().await?;
                     let is_queued = line.holders.iter().any(|holder| holder.lease == self.lease);
                     if !line.holders.is_empty() && !is_queued {
@@ -101,32 +104,32 @@ impl<'a> Polls<'a> {
                 }
                 // No read shows whether the quota is still spent. So a refusal counts once, and the next poll gets the next key.
                 Outcome::OverQuota(error) => {
-                    let is_new = self.report_once(&poll).await?;
-                    self.advance_to(number + 1);
-                    if is_new {
+                    if self.report_once(number).await? {
                         return Err(error);
                     }
                 }
-                Outcome::GaveUpEarlier => self.advance_to(number + 1),
+                Outcome::GaveUpEarlier => {}
             }
             if Instant::now() >= deadline {
                 let message =
                     "the earlier polls with this idempotency key took too long to check: repeat the request";
                 return Err(Error::new(ErrorKind::Timeout, message));
             }
-            number += 1;
+            number = number.saturating_add(1);
         }
     }
 
     /// Returns whether this is the first request that reports the refusal of this poll, at any node.
     ///
-    /// The transaction changes nothing, and is different each time. So the store reports a second one as a conflict.
-    async fn report_once(&self, poll: &Poll) -> Result<bool, Error> {
+    /// The transaction changes nothing, and is different each time. So the store reports a second one as a conflict. Its key has
+    /// the next number, at which the next request therefore begins.
+    async fn report_once(&self, number: u64) -> Result<bool, Error> {
         let concord = &self.application.concord;
         let own = self.application.place.clone()?.key("", self.lease);
         let random = Revision::new(u64::from_be_bytes(concord.random()?) >> 1);
         let txn = Transaction::new().when(key(&own).create_revision().is(random));
-        match send(concord, txn, Some(&digest_of(&[b"report", &poll.entry_key]))).await {
+        let report_key = [self.numbered_key(number.saturating_add(1)).as_slice(), b"report"].concat();
+        match send(concord, txn, Some(&report_key)).await {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == ErrorKind::IdempotencyConflict => Ok(false),
             Err(error) => Err(error),
@@ -137,7 +140,7 @@ impl<'a> Polls<'a> {
         // Nodes of earlier releases send the client's own key with a new lease, and a retry may reach one of them.
         let entry_key = match number == 0 && self.application.lease.is_none() {
             true => self.client_key.to_vec(),
-            false => digest_of(&[&self.digest, &number.to_be_bytes()]).to_vec(),
+            false => self.numbered_key(number),
         };
         Poll {
             number,
@@ -146,38 +149,44 @@ impl<'a> Polls<'a> {
         }
     }
 
-    /// Returns a number before which no key has had a success. Without it, each lost race would slow all later polls down.
-    fn position(&self) -> u64 {
-        let positions = self.application.concord.poll_positions().lock();
-        positions.get(&self.digest).copied().unwrap_or(0)
+    fn numbered_key(&self, number: u64) -> Vec<u8> {
+        [self.digest.as_slice(), &number.to_be_bytes()].concat()
     }
+}
 
-    /// Skips the polls that other nodes have made since this one. Otherwise each of them would cost a write here.
-    ///
-    /// A key is used only after all earlier ones have failed, so any used key is a correct start.
-    fn last_answered(&self, mut number: u64) -> u64 {
-        let mut step = 1;
-        while step > 0 {
-            let later = self.poll(number + step);
-            if self.application.concord.knows_reply(&later.entry_key) {
-                number += step;
-                step *= 2;
-            } else {
-                step /= 2;
-            }
-        }
-        number
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::recipes::name::{Kind, Place};
+    use crate::testing::Cluster;
 
-    fn advance_to(&self, number: u64) {
-        if number <= self.position() {
-            return;
+    const HOUR: Duration = Duration::from_hours(1);
+
+    /// Otherwise one copy could move on from the last refusal, while another one finds none and begins again.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn i38_the_store_remembers_a_refusal_as_long_as_the_client_polls() {
+        let cluster = Cluster::start(1).await.unwrap();
+        let mut application = Application::new(cluster.node(0), Place::new(Kind::Lock, "x"));
+        application.ttl = 100 * HOUR;
+        application
+            .acquire_for_client(Duration::ZERO, None)
+            .await
+            .unwrap();
+        let polls = Polls::new(&application, Duration::ZERO, b"key").await.unwrap();
+        let mut numbers = Vec::new();
+        for _ in 0..60 {
+            assert_eq!(
+                polls.acquire().await.unwrap_err().kind(),
+                ErrorKind::ConditionFailed
+            );
+            cluster.advance(HOUR).await.unwrap();
+            numbers.push(cluster.node(0).last_poll(&polls.digest, b"key").await.unwrap().0);
         }
-        let mut positions = self.application.concord.poll_positions().lock();
-        if positions.len() >= POSITIONS_MAX && !positions.contains_key(&self.digest) {
-            // The order of digests is arbitrary, and any entry may go.
-            positions.pop_first();
-        }
-        positions.insert(self.digest, number);
+        // Few polls need a new key, so they do not displace the keys of other clients.
+        assert!(
+            numbers.is_sorted() && (5..15).contains(&numbers[59]),
+            "{numbers:?}"
+        );
+        cluster.stop().await.unwrap();
     }
 }
