@@ -215,3 +215,25 @@ async fn a_write_waits_while_a_parent_of_the_directory_has_another_name() {
     db.shutdown().await.unwrap();
     assert_eq!(name_in(&parent.join("data")).await, "own");
 }
+
+/// I12. The thread of the test soon syncs its own writes, and must not wait in them for the directory.
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_write_is_acknowledged_from_the_moment_in_which_the_log_is_moved() {
+    let root = tempfile::tempdir().unwrap();
+    let [data, log, moved] = ["data", "data/log", "moved"].map(|name| root.path().join(name));
+    let db = Concord::open(Config::at(&data).request_timeout(Duration::from_secs(60)))
+        .await
+        .unwrap();
+    for _ in 0..50 {
+        db.put("name", "before").await.unwrap();
+    }
+    fs::rename(&log, &moved).unwrap();
+    let first = db.put("name", "during").timeout(Duration::from_millis(300));
+    first.await.unwrap_err();
+    fs::rename(&moved, &log).unwrap();
+    db.wait_until_ready(Duration::from_secs(60)).await.unwrap();
+    db.put("name", "after").await.unwrap();
+    db.shutdown().await.unwrap();
+    assert_eq!(name_in(&data).await, "after");
+}

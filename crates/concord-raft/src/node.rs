@@ -164,7 +164,7 @@ impl<M: Machine> Node<M> {
         let is_restart = directory.identity().current().cluster_id.is_some() || promises.held().is_some();
         let started = recovery::start::<M>(&config, &directory, &ports, &stop).await?;
         started.log.hold(directory.lock());
-        let (engine, lost_files) = (started.engine, lost_files::LostFiles::new(directory.root()));
+        let engine = started.engine;
         let formation = Formation::new(Arc::clone(&engine), directory, (promises, marks), &ports, &config);
         let formation = Arc::new(formation);
         // After a long stop, the first entry compacts the whole history.
@@ -210,7 +210,7 @@ impl<M: Machine> Node<M> {
                 quit,
                 log: started.log,
                 stays_ready_if_full: AtomicBool::new(false),
-                lost_files,
+                lost_files: tokio::sync::Mutex::default(),
                 unread: kept_bytes.map(committed::Unread::all),
                 clients: Mutex::new(clients),
                 shut_down: tokio::sync::Mutex::new(false),

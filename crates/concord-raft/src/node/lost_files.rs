@@ -2,19 +2,17 @@
 //!
 //! An open file accepts writes after its name is gone, but the next start does not find them. So a node without its log
 //! acknowledges nothing (I12). It keeps running, because its memory may have the only copy of the state, and it continues
-//! if the same files return. A lost identity or snapshot is written again. `file_check` reads the content of the files.
+//! if the same files return. The log's writer checks its own segment before each acknowledgement, and this module checks all
+//! files regularly. A lost identity or snapshot is written again. `file_check` reads the content of the files.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use concord_core::machine::Machine;
-use tokio::sync::Mutex;
 
 use super::{Inner, Node};
 use crate::blocking::Blocking;
-use crate::os::WorkingDirectory;
 use crate::storage::identity::DataDirectory;
 use crate::storage::log::LogHandle;
 use crate::storage::snapshot_store::SnapshotStore;
@@ -26,21 +24,10 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const FULL_CHECK_EVERY: u32 = 15;
 
 /// The state of these checks. Its lock allows one at a time.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LostFiles {
-    /// The working directory at the start, if the data directory is a relative path.
-    working_directory: Option<WorkingDirectory>,
     /// Whether a snapshot was requested in the place of a lost one.
     awaits_snapshot: bool,
-}
-
-impl LostFiles {
-    pub(super) fn new(root: &Path) -> Mutex<Self> {
-        Mutex::new(Self {
-            working_directory: root.is_relative().then(WorkingDirectory::current),
-            awaits_snapshot: false,
-        })
-    }
 }
 
 /// Runs until the node stops.
@@ -90,11 +77,7 @@ impl<M: Machine> Inner<M> {
         let directory = self.formation.directory();
         let directory = directory.filter(|_| self.engine.stop.reason().is_none());
         let directory = directory.ok_or("the node has stopped")?;
-        if state
-            .working_directory
-            .as_ref()
-            .is_some_and(WorkingDirectory::was_left)
-        {
+        if self.log.has_left_working_directory() {
             return Err(
                 "the data directory is a relative path, and the working directory has changed".to_owned(),
             );
@@ -123,19 +106,9 @@ impl<M: Machine> Inner<M> {
     }
 }
 
-/// Looks for the files of the log, and logs a change. Blocks.
+/// Looks for the files of the log. Blocks.
 fn has_log(log: &LogHandle) -> Result<bool, StorageError> {
-    let before = log.loss();
     log.find_segments()?;
-    match (before, log.loss()) {
-        (None, Some(file)) => tracing::error!(
-            file = %file.display(),
-            "a file of the log was deleted, moved or replaced: this node acknowledges no more writes. Its memory may have \
-             the only copy of the data, so run `concord health` before you stop it"
-        ),
-        (Some(_), None) => tracing::info!("the files of the log are back: this node accepts writes again"),
-        (None, None) | (Some(_), Some(_)) => {}
-    }
     Ok(log.loss().is_none())
 }
 

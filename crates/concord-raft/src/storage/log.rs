@@ -58,6 +58,7 @@ pub use store::LogStore;
 use crate::deadline_timer::DeadlineTimer;
 pub use crate::host::Host;
 use crate::limits;
+use crate::os::WorkingDirectory;
 use crate::ports::{Disk, DiskLock};
 use crate::stats::LogStats;
 use crate::storage_error::StorageError;
@@ -162,6 +163,11 @@ impl LogHandle {
         self.shared.find_segments()
     }
 
+    /// Returns whether the log has a relative path, and the working directory has changed.
+    pub(crate) fn has_left_working_directory(&self) -> bool {
+        self.shared.has_left_working_directory()
+    }
+
     /// Returns a segment that was missing at the last check. The log acknowledges nothing until it is back.
     #[inline]
     pub(crate) fn loss(&self) -> Option<PathBuf> {
@@ -170,7 +176,8 @@ impl LogHandle {
 
     /// Fails the requests that wait for a lost segment or for space, so that consensus can stop.
     pub(crate) fn abandon_waiting(&self) {
-        if self.loss().is_some() || self.is_blocked() {
+        self.shared.note_stopping();
+        if self.is_blocked() {
             self.shared.close();
         }
     }
@@ -370,7 +377,9 @@ pub(crate) fn open_for_node(
     let mut recovered = recover::recover_with(&disk, directory, &beginning, handover)?;
     recover::repair(&*disk, directory, &recovered)?;
     let state = std::mem::take(&mut recovered.state);
-    let shared = Arc::new(Shared::new(state));
+    let mut shared = Shared::new(state);
+    shared.working_directory = directory.is_relative().then(WorkingDirectory::current);
+    let shared = Arc::new(shared);
     let maker = Maker::new(
         Arc::clone(&disk),
         directory.to_path_buf(),
@@ -469,12 +478,14 @@ async fn write_requests(
             // The runtime of the caller may have no timers.
             Host::Task => next.now_or_never(),
         };
-        let received = match soon {
-            Some(received) => received,
-            None if writer.rest() => queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS).await,
-            None => continue,
+        let is_closed = match soon {
+            Some(received) => received == 0,
+            None if !writer.rest() => continue,
+            // A round without requests gives these answers.
+            None if writer.owes_answers() => false,
+            None => queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS).await == 0,
         };
-        if received == 0 {
+        if is_closed {
             return writer.finish();
         }
         if host == Host::Task {
@@ -488,20 +499,7 @@ async fn write_requests(
                 writer.retry_segment();
             }
         }
-        // I12: the next start would not find what is written now.
-        while let Some(file) = shared.loss() {
-            if shared.is_closing() {
-                shared.fail(StorageError::io(
-                    "find",
-                    &file,
-                    0,
-                    std::io::ErrorKind::NotFound.into(),
-                ));
-                break;
-            }
-            shared.note_busy(true);
-            tokio::time::sleep(LOST_PAUSE).await;
-        }
+        wait_for_lost_segments(shared).await;
         let gather = |requests: &mut Vec<Request>| {
             let room = limits::LOG_QUEUE_REQUESTS - requests.len();
             requests.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
@@ -509,6 +507,19 @@ async fn write_requests(
         if !writer.drain(&mut requests, gather) {
             return;
         }
+    }
+}
+
+/// I12: waits while the next start would not find what is written now. The log fails if it is closed meanwhile.
+async fn wait_for_lost_segments(shared: &Shared) {
+    while let Err(missing) = shared.check_segments() {
+        if shared.is_closing() {
+            return shared.fail(missing);
+        }
+        shared.note_busy(true);
+        tokio::time::sleep(LOST_PAUSE).await;
+        // After an error, the segment still counts as lost.
+        drop(shared.find_segments());
     }
 }
 

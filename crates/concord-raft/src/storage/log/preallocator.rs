@@ -76,6 +76,7 @@ impl Maker {
         pace: &mut dyn FnMut(Share) -> Result<u64, StorageError>,
     ) -> Result<Segment, StorageError> {
         let _changing = self.shared.changing_files.lock();
+        self.check_directory()?;
         let Wanted { number, .. } = wanted;
         // An unused segment whose removal has failed has the same name, so a further attempt would remove the new one.
         let path = segment::path(&self.directory, number);
@@ -130,9 +131,11 @@ impl Maker {
         }
     }
 
-    /// Returns whether the log is still in its directory.
-    fn is_log_present(&self) -> bool {
-        self.shared.find_segments().is_ok() && self.shared.loss().is_none()
+    /// Checks that the log is still in its directory. Its path may lead to a copy by now, which a change would damage.
+    fn check_directory(&self) -> Result<(), StorageError> {
+        // A failed lookup proves no loss, and the change itself reports such a failure.
+        drop(self.shared.find_segments());
+        self.shared.check_segments()
     }
 
     /// Removes segments, oldest first, and syncs the directory after each. Otherwise a crash could remove a later
@@ -152,10 +155,11 @@ impl Maker {
     }
 
     fn remove_file(&self, path: &Path) -> Result<(), StorageError> {
+        self.check_directory()?;
         let removed = self.disk.remove(path);
         // An earlier attempt may have removed the file, and then failed to sync the directory.
         if let Err(error) = removed.map_err(|error| StorageError::io("remove", path, 0, error))
-            && !(error.is_missing() && self.is_log_present())
+            && !(error.is_missing() && self.check_directory().is_ok())
         {
             return Err(error);
         }

@@ -123,6 +123,10 @@ pub(super) fn create(
         let _ = disk.remove(&temporary);
         return Err(error);
     }
+    // A copy of the directory may have taken its place meanwhile, with only a part of this file.
+    if file.is_at(&temporary).is_ok_and(|is_there| !is_there) {
+        return Err(failed("find", 0)(std::io::ErrorKind::NotFound.into()));
+    }
     disk.rename(&temporary, &path).map_err(failed("rename", 0))?;
     sync_parent(disk, &path)?;
     Ok(Segment {

@@ -133,6 +133,11 @@ impl SharedWriter {
         true
     }
 
+    /// See [`Writer::owes_answers`].
+    pub(super) fn owes_answers(&self) -> bool {
+        self.writer.lock().as_ref().is_some_and(Writer::owes_answers)
+    }
+
     /// See [`Writer::has_space_for`].
     pub(super) fn has_space_for(&self, requests: &[Request]) -> bool {
         self.writer

@@ -14,6 +14,7 @@ use super::LogHealth;
 use super::record::Carried;
 use super::segment::{Segment, Share};
 use crate::limits;
+use crate::os::WorkingDirectory;
 use crate::ports::DiskLock;
 use crate::stats::LogStats;
 use crate::storage_error::StorageError;
@@ -34,10 +35,16 @@ pub(super) struct Shared {
     /// Locked while a segment is created or removed. The names in the directory do not explain the used space then.
     pub(super) changing_files: Mutex<()>,
     closing: AtomicBool,
+    /// Whether the node stops. The writer then waits for no lost segment, even if it notices the loss only afterwards.
+    is_stopping: AtomicBool,
     /// A segment that is no longer in the directory. Nothing is acknowledged meanwhile (I12).
     lost: Mutex<Option<PathBuf>>,
     /// Whether there is one. Checked for every write.
     is_lost: AtomicBool,
+    /// Locked during a search for the segments, so that an older result does not replace a newer one.
+    searching: Mutex<()>,
+    /// The working directory at the start, if the log has a relative path.
+    pub(super) working_directory: Option<WorkingDirectory>,
     /// Whether a read has found damage.
     pub(super) has_damage: AtomicBool,
     opened: Instant,
@@ -67,8 +74,11 @@ impl Shared {
             blocked_at_free_bytes: Mutex::default(),
             changing_files: Mutex::default(),
             closing: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             lost: Mutex::default(),
             is_lost: AtomicBool::new(false),
+            searching: Mutex::default(),
+            working_directory: None,
             has_damage: AtomicBool::new(false),
             opened: Instant::now(),
             busy_since: AtomicU64::new(0),
@@ -116,8 +126,14 @@ impl Shared {
         });
     }
 
-    /// Records whether all segments are still in the directory. Blocks.
+    /// Returns whether the log has a relative path that leads elsewhere by now. Its paths then say nothing about its files.
+    pub(super) fn has_left_working_directory(&self) -> bool {
+        (self.working_directory.as_ref()).is_some_and(WorkingDirectory::was_left)
+    }
+
+    /// Records whether all segments are still in the directory, and logs a change. Blocks.
     pub(super) fn find_segments(&self) -> Result<(), StorageError> {
+        let _searching = self.searching.lock();
         let segments: Vec<Kept> = self.state.lock().segments.values().cloned().collect();
         let mut lost = None;
         for Kept { segment, .. } in segments {
@@ -130,9 +146,35 @@ impl Shared {
                 break;
             }
         }
+        if lost.is_some() && self.has_left_working_directory() {
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut *self.lost.lock(), lost.clone());
         self.is_lost.store(lost.is_some(), Ordering::Release);
-        *self.lost.lock() = lost;
+        match (before, lost) {
+            (None, Some(file)) => tracing::error!(
+                file = %file.display(),
+                "a file of the log was deleted, moved or replaced: this node acknowledges no more writes. Its memory may \
+                 have the only copy of the data, so run `concord health` before you stop it"
+            ),
+            (Some(_), None) => {
+                tracing::info!("the files of the log are back: this node accepts writes again")
+            }
+            (None, None) | (Some(_), Some(_)) => {}
+        }
         Ok(())
+    }
+
+    /// Returns whether this segment has left the directory, and records that. A failed lookup proves no loss. Blocks.
+    pub(super) fn has_lost(&self, segment: &Segment) -> bool {
+        let is_gone = segment.file.is_at(&segment.path).is_ok_and(|is_there| !is_there);
+        is_gone && self.find_segments().is_ok() && self.loss().is_some()
+    }
+
+    /// Returns the error for a segment that was missing at the last search.
+    pub(super) fn check_segments(&self) -> Result<(), StorageError> {
+        let missing = |file: PathBuf| StorageError::io("find", &file, 0, std::io::ErrorKind::NotFound.into());
+        self.loss().map(missing).map_or(Ok(()), Err)
     }
 
     #[inline]
@@ -228,8 +270,14 @@ impl Shared {
         })
     }
 
+    pub(super) fn note_stopping(&self) {
+        self.is_stopping.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the writer must end its waits.
     pub(super) fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Acquire)
+            || (self.is_stopping.load(Ordering::Acquire) && self.is_lost.load(Ordering::Acquire))
     }
 }
 

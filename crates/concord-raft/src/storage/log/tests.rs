@@ -1,5 +1,8 @@
 //! Tests that need access to the inside of the log, such as the work left for a recovery.
 
+#[cfg(unix)]
+mod lost;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

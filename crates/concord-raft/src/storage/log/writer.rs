@@ -5,6 +5,8 @@
 //!                                                     │
 //!                  any failure: the log is poisoned ──┴───> done(Err), now and for good (I12)
 //! ```
+//!
+//! If the segment has left its directory, the answers wait until it is back.
 
 use std::io;
 use std::sync::Arc;
@@ -91,6 +93,8 @@ pub(super) struct Writer {
     segment_last_index: Option<u64>,
     /// How many of the last syncs were short.
     short_syncs: u8,
+    /// The requests that are stored, but not answered. Between two rounds, there are some only after the loss of the segment.
+    unanswered: Vec<Done>,
 }
 
 impl Writer {
@@ -123,6 +127,7 @@ impl Writer {
             ticket: 0,
             segment_last_index: None,
             short_syncs: 0,
+            unanswered: Vec::new(),
         };
         writer.preallocator.prepare(&writer.segment, 0);
         if writer.offset == HEADER_BYTES {
@@ -177,17 +182,27 @@ impl Writer {
         if self.durable != durable_before {
             self.shared.note_synced();
         }
-        self.shared.note_busy(false);
         for request in requests.drain(..) {
             match request {
-                Request::Append { done, .. } | Request::Vote { done, .. } => {
-                    done(stored.clone().map_err(io::Error::from));
-                }
+                Request::Append { done, .. } | Request::Vote { done, .. } => self.unanswered.push(done),
                 Request::EndSegment { done, .. } => drop(done),
                 Request::Committed | Request::Truncate { .. } | Request::Purge { .. } | Request::Shrink => {}
             }
         }
+        // I12: an open file accepts writes after its name is gone, but the next start does not find them.
+        let is_lost = stored.is_ok() && self.owes_answers() && self.shared.has_lost(&self.segment);
+        self.shared.note_busy(false);
+        if !is_lost {
+            for done in self.unanswered.drain(..) {
+                done(stored.clone().map_err(io::Error::from));
+            }
+        }
         self.preallocator.tick();
+    }
+
+    /// Returns whether requests wait for the return of the segment. The next round answers them, if it is back.
+    pub(super) fn owes_answers(&self) -> bool {
+        !self.unanswered.is_empty()
     }
 
     fn store(&mut self, requests: &[Request]) -> Result<(), StorageError> {
@@ -315,6 +330,9 @@ impl Writer {
             if let Err(error) = synced {
                 self.shared.fail(error);
             }
+        }
+        for done in self.unanswered {
+            done(Err(StorageError::Closed.into()));
         }
     }
 
