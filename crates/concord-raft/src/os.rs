@@ -204,6 +204,10 @@ impl DiskFile for OsFile {
     }
 
     fn is_at(&self, path: &Path) -> io::Result<bool> {
+        #[cfg(target_os = "linux")]
+        if linux::is_surely_at(&self.0, path) {
+            return Ok(true);
+        }
         match fs::metadata(path) {
             Ok(named) => Ok(FileId::of(&named) == FileId::of(&self.0.metadata()?)),
             Err(error)

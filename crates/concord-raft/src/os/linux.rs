@@ -41,6 +41,24 @@ pub(super) fn overwrite_in_place(directory: &Path) {
     }
 }
 
+/// Returns whether the path names this file. `false` proves nothing.
+///
+/// It asks only for the inode. Once a program has read the times of a file, Linux 6.13 and later journal a new time for the next
+/// write, which adds tens of microseconds to it.
+#[cfg(target_os = "linux")]
+pub(super) fn is_surely_at(file: &File, path: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, Statx, StatxFlags, statx};
+
+    let id = |found: rustix::io::Result<Statx>| {
+        let found = found
+            .ok()
+            .filter(|found| found.stx_mask & StatxFlags::INO.bits() != 0)?;
+        Some((found.stx_dev_major, found.stx_dev_minor, found.stx_ino))
+    };
+    let named = id(statx(CWD, path, AtFlags::empty(), StatxFlags::INO));
+    named.is_some() && named == id(statx(file, c"", AtFlags::EMPTY_PATH, StatxFlags::INO))
+}
+
 #[cfg(test)]
 mod tests {
     use rustix::fs::{ioctl_getflags, ioctl_setflags};
