@@ -200,7 +200,13 @@ async fn members_change(db: &Concord, secret: Secret) {
     assert_eq!(get(&new, "members").await, Some(json!("four")));
     eventually("the removal", async || db.remove_member(id.get()).await.ok()).await;
     assert!(db.transfer_leadership(Some(id.get())).await.is_err());
-    new.shutdown().await.unwrap();
+    // The node may have learned of its removal by now.
+    if let Err(error) = new.shutdown().await {
+        assert!(
+            error.message().contains("was removed from the cluster"),
+            "{error}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,7 +16,7 @@ use concord_core::limits::RESERVE_TTL_MS_MAX;
 use concord_core::reply::{Quota, Rejection, Reply};
 use concord_core::request::Request;
 use concord_core::view::ReadView;
-use concord_core::{Command, IdempotencyKey, LogIndex, MachineVersion};
+use concord_core::{Command, LogIndex, MachineVersion};
 use concord_raft::node::Node;
 use tokio::time::Instant;
 
@@ -57,25 +57,6 @@ impl Service {
             .supports(MachineVersion::FOURTH, deadline)
             .await
             .then_some(position))
-    }
-
-    /// Returns where a series of the caller's idempotency keys stands on this node: see [`ReadView::last_numbered_key`].
-    ///
-    /// # Errors
-    ///
-    /// `unauthorized`, and `invalid_request` for bytes that are no idempotency key.
-    #[doc(hidden)]
-    pub fn last_numbered_key(
-        &self,
-        caller: &Caller,
-        series: Bytes,
-        first: Bytes,
-    ) -> Result<(u64, bool), Error> {
-        let view = &self.views.load().view;
-        let sender = self.principal_id(caller, view)?;
-        let key =
-            |bytes| IdempotencyKey::new(bytes).map_err(|invalid| Error::invalid_request(invalid.to_string()));
-        Ok(view.last_numbered_key(sender, &key(series)?, &key(first)?))
     }
 
     pub(super) async fn write(
