@@ -265,8 +265,8 @@ calls! { local:
     93 Reads staleness() -> Duration
         = Operation::ready(local.service().staleness(local.caller()));
     #[cfg_attr(not(any(test, feature = "embedded")), expect(dead_code, reason = "only a guest sends it"))]
-    94 Reads last_poll(series: Bytes, first: Bytes) -> (u64, bool)
-        = Operation::ready(local.service().last_numbered_key(local.caller(), series, first));
+    94 Reads poll_position[plan](digest: Bytes, first: Bytes) -> (u64, bool)
+        = later!(local.poll_position(plan, digest, first));
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

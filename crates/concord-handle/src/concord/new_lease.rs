@@ -123,7 +123,13 @@ impl Concord {
         // A node of an earlier release may have answered the first attempt, with another id.
         let granted = match grant.await {
             Err(error) if error.kind() == ErrorKind::AlreadyExists && lease.earlier_polls > 0 => {
-                self.lease_keep_alive(lease.id).await?
+                match self.lease_keep_alive(lease.id).await {
+                    // The store remembers that refusal for longer than the lease of the earlier poll lasts.
+                    Err(error) if error.kind() == ErrorKind::LeaseNotFound => {
+                        self.lease_grant(lease.ttl).id(lease.id).await?
+                    }
+                    renewed => renewed?,
+                }
             }
             granted => granted?,
         };
@@ -165,5 +171,30 @@ impl Concord {
             Some(node) if is_of_caller => write(node).await,
             Some(_) | None => Err(error),
         }
+    }
+}
+
+#[cfg(all(test, feature = "embedded"))]
+mod tests {
+    use super::*;
+    use crate::tests::link::open;
+
+    #[tokio::test]
+    async fn before_version_10_a_poll_can_be_repeated_after_the_lease_of_an_earlier_one_has_ended() {
+        let (db, id) = (open().await, LeaseId::new(7));
+        let poll = |earlier_polls, key| {
+            let lease = NewLease {
+                id,
+                ttl: Duration::from_hours(1),
+                idempotency_key: Some(key),
+                earlier_polls,
+            };
+            db.grant_before_transaction(lease, |_| Transaction::new())
+        };
+        poll(0, b"first").await.unwrap();
+        poll(1, b"second").await.unwrap();
+        db.lease_revoke(id).await.unwrap();
+        assert_eq!(poll(1, b"second").await.unwrap().0.id, id);
+        db.shutdown().await.unwrap();
     }
 }

@@ -4,6 +4,8 @@
 
 use concord_core::command::Command;
 use concord_core::ids::LogIndex;
+#[cfg(feature = "embedded")]
+use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_core::txn::Txn;
@@ -11,6 +13,8 @@ use concord_core::txn::Txn;
 use super::write_id::next_write_id;
 use super::{Concord, call};
 use crate::error::{Error, ErrorKind};
+#[cfg(feature = "embedded")]
+use crate::recipes::client::series::Series;
 use crate::txn::{StepResult, Transaction};
 
 /// Returns whether the current request has a write id, and so may be the retry of one that was applied.
@@ -27,12 +31,12 @@ pub(crate) fn refused_before() -> Error {
 }
 
 impl Concord {
-    /// Returns where a series of polls stands, as far as the answering node has applied it: see
-    /// [`ReadView::last_numbered_key`](concord_core::ReadView::last_numbered_key).
+    /// Returns where a series of polls stands: see [`Series::position`].
     #[cfg(feature = "embedded")]
-    pub(crate) async fn last_poll(&self, series: &[u8], first: &[u8]) -> Result<(u64, bool), Error> {
-        let [series, first] = [series, first].map(bytes::Bytes::copy_from_slice);
-        match call::last_poll(self, series, first).await {
+    pub(crate) async fn poll_position(&self, series: Series, first: &[u8]) -> Result<(u64, bool), Error> {
+        let plan = ReadPlan::new(ReadConsistency::Leader, self.request_timeout());
+        let [digest, first] = [&series.0, first].map(bytes::Bytes::copy_from_slice);
+        match call::poll_position(self, plan, digest, first).await {
             // With a server before 0.11.0, the request repeats all earlier polls.
             Err(error) if error.kind() == ErrorKind::Unsupported => Ok((0, false)),
             found => found,

@@ -11,6 +11,7 @@ mod lease;
 mod lookup_rows;
 mod once;
 mod past;
+mod polls;
 mod query;
 mod restored;
 mod scan;

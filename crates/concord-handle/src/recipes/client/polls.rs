@@ -11,6 +11,7 @@
 //!
 //! The store forgets its oldest replies, and a forgotten key could acquire the name again. So a request begins at the last key
 //! that the store remembers. It also moves on from an old refusal, so that the store remembers a key while the client polls.
+//! Not here: the names of the keys (`series`).
 
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use concord_core::ids::{LeaseId, Revision};
 use tokio::time::Instant;
 
 use super::acquire::Outcome;
+use super::series::Series;
 use super::{Held, send};
 use crate::concord::new_lease::{derived_lease_id, digest_of};
 use crate::error::{Error, ErrorKind};
@@ -30,12 +32,13 @@ pub(super) struct Polls<'a> {
     wait: Duration,
     client_key: &'a [u8],
     lease: LeaseId,
-    digest: [u8; 32],
+    series: Series,
 }
 
 /// One step of such a series.
 #[derive(Debug)]
 pub(super) struct Poll {
+    series: Series,
     pub(super) number: u64,
     /// The lease of the client, or the one that the write grants.
     pub(super) lease: LeaseId,
@@ -46,7 +49,7 @@ pub(super) struct Poll {
 impl Poll {
     /// Returns the idempotency key of the write that leaves the queue.
     pub(super) fn exit_key(&self, token: Revision) -> Vec<u8> {
-        digest_of(&[b"leave", &self.entry_key, &token.get().to_be_bytes()]).to_vec()
+        self.series.exit_key(self.number, token)
     }
 }
 
@@ -78,7 +81,7 @@ impl<'a> Polls<'a> {
             wait,
             client_key,
             lease,
-            digest,
+            series: Series(digest),
         })
     }
 
@@ -86,20 +89,19 @@ impl<'a> Polls<'a> {
     pub(super) async fn acquire(&self) -> Result<Held, Error> {
         let application = self.application;
         let deadline = Instant::now() + application.concord.request_timeout();
-        // A key is used only after all earlier ones have failed, so any used key is a correct start.
         let first_key = self.poll(0).entry_key;
-        let (start, is_start_old) = application.concord.last_poll(&self.digest, &first_key).await?;
-        let mut number = start;
+        let (mut number, was_refused) = application.concord.poll_position(self.series, &first_key).await?;
+        // Repeating a poll counts against the rate of a tenant, which may then refuse the next one.
+        if was_refused && self.refusal().await?.is_none() {
+            number = number.saturating_add(1);
+        }
         loop {
             let poll = self.poll(number);
             match application.attempt(self.wait, Some(&poll)).await? {
                 Outcome::Acquired(held) => return Ok(held),
-                Outcome::Taken if number == start && is_start_old => {}
                 Outcome::Taken => {
-                    let line = application.line().await?;
-                    let is_queued = line.holders.iter().any(|holder| holder.lease == self.lease);
-                    if !line.holders.is_empty() && !is_queued {
-                        return Err(application.held_by(line.holders.first()));
+                    if let Some(refusal) = self.refusal().await? {
+                        return Err(refusal);
                     }
                 }
                 // No read shows whether the quota is still spent. So a refusal counts once, and the next poll gets the next key.
@@ -119,17 +121,23 @@ impl<'a> Polls<'a> {
         }
     }
 
+    /// Returns the error for this request if only other clients are in the queue now.
+    async fn refusal(&self) -> Result<Option<Error>, Error> {
+        let line = self.application.line().await?;
+        let is_queued = line.holders.iter().any(|holder| holder.lease == self.lease);
+        let is_taken = !line.holders.is_empty() && !is_queued;
+        Ok(is_taken.then(|| self.application.held_by(line.holders.first())))
+    }
+
     /// Returns whether this is the first request that reports the refusal of this poll, at any node.
     ///
-    /// The transaction changes nothing, and is different each time. So the store reports a second one as a conflict. Its key has
-    /// the next number, at which the next request therefore begins.
+    /// The transaction changes nothing, and is different each time. So the store reports a second one as a conflict.
     async fn report_once(&self, number: u64) -> Result<bool, Error> {
         let concord = &self.application.concord;
         let own = self.application.place.clone()?.key("", self.lease);
         let random = Revision::new(u64::from_be_bytes(concord.random()?) >> 1);
         let txn = Transaction::new().when(key(&own).create_revision().is(random));
-        let report_key = [self.numbered_key(number.saturating_add(1)).as_slice(), b"report"].concat();
-        match send(concord, txn, Some(&report_key)).await {
+        match send(concord, txn, Some(&self.series.report_key(number))).await {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == ErrorKind::IdempotencyConflict => Ok(false),
             Err(error) => Err(error),
@@ -140,17 +148,14 @@ impl<'a> Polls<'a> {
         // Nodes of earlier releases send the client's own key with a new lease, and a retry may reach one of them.
         let entry_key = match number == 0 && self.application.lease.is_none() {
             true => self.client_key.to_vec(),
-            false => self.numbered_key(number),
+            false => self.series.entry_key(number),
         };
         Poll {
+            series: self.series,
             number,
             lease: self.lease,
             entry_key,
         }
-    }
-
-    fn numbered_key(&self, number: u64) -> Vec<u8> {
-        [self.digest.as_slice(), &number.to_be_bytes()].concat()
     }
 }
 
@@ -180,7 +185,14 @@ mod tests {
                 ErrorKind::ConditionFailed
             );
             cluster.advance(HOUR).await.unwrap();
-            numbers.push(cluster.node(0).last_poll(&polls.digest, b"key").await.unwrap().0);
+            numbers.push(
+                cluster
+                    .node(0)
+                    .poll_position(polls.series, b"key")
+                    .await
+                    .unwrap()
+                    .0,
+            );
         }
         // Few polls need a new key, so they do not displace the keys of other clients.
         assert!(

@@ -243,6 +243,41 @@ async fn a_poll_that_gives_up_under_a_spent_rate_does_not_spend_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tenant_with_one_write_a_second_gets_the_lock_by_polling_with_one_key() {
+    let cluster = Cluster::start_with_auth(1).await;
+    let url = &cluster.url(0);
+    root(url, "POST", "/tenants", r#"{"id":"acme","max_ops_per_sec":1}"#).await;
+    let issued = root(url, "POST", "/tokens", r#"{"roles":["tenant_acme"]}"#).await;
+    let token = issued["token"].as_str().unwrap();
+    for (name, body) in [
+        ("x", json!({"ttl": "5m"})),
+        ("y", json!({"ttl": "5m", "wait": "1ms"})),
+    ] {
+        let (path, line) = (
+            format!("/locks/acme%23{name}"),
+            format!("POST locks/acme%23{name}"),
+        );
+        let rival = root(url, "POST", &path, r#"{"ttl":"5m"}"#).await;
+        let headers = format!("authorization: Bearer {token}\r\nidempotency-key: {name}");
+        let poll = async || {
+            let mut ticks = tokio::time::interval(std::time::Duration::from_millis(1_100));
+            for _ in 0..20 {
+                ticks.tick().await;
+                let reply = request(url, &line, &headers, &body).await;
+                if reply.status != 429 {
+                    return reply.status;
+                }
+            }
+            429
+        };
+        assert_eq!(poll().await, 412);
+        root(url, "DELETE", &format!("{path}?lease={}", rival["lease"]), "").await;
+        assert_eq!(poll().await, 200, "{body}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn i38_at_a_shutdown_only_a_waiter_that_can_retry_stays_queued() {
     let cluster = Cluster::start(3).await;
     let (stopping, other) = (&cluster.url(1), &cluster.url(2));

@@ -1,0 +1,81 @@
+//! The idempotency keys of a series of polls, and how a node finds the present poll in its replica.
+//!
+//! All keys begin with the digest of the request and the number of their poll, so the greatest one belongs to the last poll.
+//! Not here: the writes under these keys (`polls`, `acquire`).
+
+use concord_core::ids::Revision;
+use concord_core::policy::PrincipalId;
+use concord_core::reply::Reply;
+use concord_core::view::ReadView;
+use concord_core::{IdempotencyKey, OperationResult, TxnOutcome};
+
+const EXIT: &[u8] = b"leave";
+
+/// A series of polls, by the digest of its request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Series(pub(crate) [u8; 32]);
+
+impl Series {
+    /// Returns the key of the write that enters the queue.
+    pub(super) fn entry_key(self, number: u64) -> Vec<u8> {
+        [self.0.as_slice(), &number.to_be_bytes()].concat()
+    }
+
+    /// Returns the key of the write that leaves the queue.
+    pub(super) fn exit_key(self, number: u64, token: Revision) -> Vec<u8> {
+        [&self.entry_key(number), EXIT, &token.get().to_be_bytes()].concat()
+    }
+
+    /// Returns the key of the write that reports the refusal of a quota. That ends the poll, so the key has the next number.
+    pub(super) fn report_key(self, number: u64) -> Vec<u8> {
+        [self.entry_key(number.saturating_add(1)).as_slice(), b"report"].concat()
+    }
+
+    /// Returns the number at which a request begins, and whether the store has refused that poll because of another client.
+    /// `first` is the entry key of poll 0.
+    ///
+    /// A key is used only after all earlier ones have failed, so any used key is a correct start.
+    pub(crate) fn position(self, view: &ReadView, sender: PrincipalId, first: &[u8]) -> (u64, bool) {
+        let key = |bytes: &[u8]| IdempotencyKey::new(bytes.to_vec()).ok();
+        let reply = |sender, bytes: &[u8]| match view.remembered_reply(sender, &key(bytes)?)? {
+            (Reply::Txn { revision, outcome }, is_old) => Some((revision, outcome, is_old)),
+            _ => None,
+        };
+        let last = key(&self.0).and_then(|prefix| view.last_idempotency_key(sender, &prefix));
+        let (number, rest) = match last.and_then(<[u8]>::split_first_chunk) {
+            Some((number, rest)) => (u64::from_be_bytes(*number), rest),
+            None => (0, &[][..]),
+        };
+        let entry = match number {
+            0 => reply(sender, first),
+            _ => reply(sender, &self.entry_key(number)),
+        };
+        let token = match entry {
+            Some((token, outcome, _)) if outcome.succeeded => Some(token),
+            Some((_, outcome, is_old)) if has_found_no_key(&outcome) => {
+                return (number.saturating_add(is_old.into()), !is_old);
+            }
+            // The store may have forgotten the entry, but not the exit.
+            Some(_) | None => rest.strip_prefix(EXIT).and_then(token_of),
+        };
+        // The node leaves the queue for a caller whose rate is spent.
+        let has_left = token.is_some_and(|token| {
+            let exits =
+                [sender, PrincipalId::NOBODY].map(|sender| reply(sender, &self.exit_key(number, token)));
+            exits.iter().flatten().any(|(_, outcome, _)| has_deleted(outcome))
+        });
+        (number.saturating_add(has_left.into()), false)
+    }
+}
+
+fn token_of(bytes: &[u8]) -> Option<Revision> {
+    Some(Revision::new(u64::from_be_bytes(bytes.try_into().ok()?)))
+}
+
+fn has_found_no_key(entry: &TxnOutcome) -> bool {
+    matches!(entry.results.first(), Some(OperationResult::Records { records, .. }) if records.is_empty())
+}
+
+fn has_deleted(exit: &TxnOutcome) -> bool {
+    matches!(exit.results.first(), Some(OperationResult::Txn(delete)) if delete.succeeded)
+}
