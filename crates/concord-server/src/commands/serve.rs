@@ -269,7 +269,10 @@ impl Server<'_> {
             self.directory.exit_if_deleted();
             record.refresh(self.concord, &self.settings.config);
             let request = self.take_request(record);
-            if socket.take_activity() || self.args.service {
+            // After the loss of the log, the memory of this process may have the only copy of the data.
+            let has_lost_log =
+                (self.concord.running_node()).is_some_and(|node| node.service().node().has_lost_log());
+            if socket.take_activity() || self.args.service || has_lost_log {
                 used_at = Instant::now();
             }
             let end = match request {

@@ -207,6 +207,25 @@ async fn a_server_removes_no_file_while_its_directory_is_being_deleted() {
     assert!(root.path().join("http.pid").exists());
 }
 
+#[tokio::test]
+async fn an_idle_server_that_has_lost_its_log_keeps_the_data_until_it_is_stopped() {
+    let root = tempfile::tempdir().unwrap();
+    let mut server = Server::start(root.path());
+    assert_eq!(server.ask("POST kv/n/increment", "value"), 1);
+    fs::remove_dir_all(root.path().join("log")).unwrap();
+    let has_noticed = async || {
+        text(server.send("", "GET /ready"))
+            .contains("moved or replaced")
+            .then_some(())
+    };
+    eventually("the server notices the loss", has_noticed).await;
+    server.client = None;
+    pass(5).await;
+    assert_eq!(server.ask("GET kv/n?consistency=eventual", "value"), 1);
+    control(root.path(), "--stop");
+    server.ended().await;
+}
+
 #[test]
 fn an_open_connection_writes_nothing_into_a_deleted_directory() {
     let root = tempfile::tempdir().unwrap();
