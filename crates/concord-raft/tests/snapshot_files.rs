@@ -60,6 +60,39 @@ fn read_newest(store: &SnapshotStore) -> Result<Option<(u64, Vec<Bytes>)>, Stora
 }
 
 #[test]
+fn a_snapshot_that_is_damaged_while_it_is_written_does_not_hide_the_one_before_it() {
+    let disk = SimDisk::new(1);
+    let store = open(&disk);
+    write(&store, 5).unwrap();
+    let mut writer = store.create(header(6)).unwrap();
+    writer.write(&chunks(6)[2]).unwrap();
+    let is_temporary =
+        |path: &std::path::PathBuf| path.extension().is_some_and(|extension| extension == "tmp");
+    assert!(disk.flip(&disk.paths().into_iter().find(is_temporary).unwrap(), 500, 1));
+    assert!(matches!(writer.finish(), Err(StorageError::Corrupt { .. })));
+    assert_eq!(read_newest(&store).unwrap().unwrap().0, 5);
+}
+
+#[cfg(unix)]
+#[test]
+fn a_copy_of_a_part_of_a_snapshot_does_not_get_its_name() {
+    let root = tempfile::tempdir().unwrap();
+    let [directory, moved] = ["snapshots", "moved"].map(|name| root.path().join(name));
+    let store = SnapshotStore::open(&directory, Arc::new(concord_raft::os::OsDisk)).unwrap();
+    write(&store, 5).unwrap();
+    let writer = store.create(header(6)).unwrap();
+    std::fs::rename(&directory, &moved).unwrap();
+    std::fs::create_dir(&directory).unwrap();
+    for entry in std::fs::read_dir(&moved).unwrap().map(Result::unwrap) {
+        std::fs::copy(entry.path(), directory.join(entry.file_name())).unwrap();
+    }
+    // A node tries again after this error, but stops after damage.
+    assert!(matches!(writer.finish(), Err(StorageError::Io { .. })));
+    assert_eq!(read_newest(&store).unwrap().unwrap().0, 5);
+    write(&store, 6).unwrap();
+}
+
+#[test]
 fn snapshots_are_listed_by_age_and_old_ones_are_removed() {
     let disk = SimDisk::new(1);
     let store = open(&disk);

@@ -340,8 +340,7 @@ impl SnapshotFile {
         SnapshotReader::open(&*self.disk, &self.path)
     }
 
-    /// Reads the whole file and verifies every byte. Call this before you purge the log entries that the snapshot
-    /// covers.
+    /// Reads the whole file and verifies every byte.
     ///
     /// # Errors
     ///

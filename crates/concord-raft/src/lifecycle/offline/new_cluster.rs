@@ -77,7 +77,7 @@ pub(super) fn write_beginning<M: Machine>(
     for chunk in M::snapshot(view) {
         writer.write(&chunk)?;
     }
-    writer.finish()?.verify()?;
+    writer.finish()?;
     let segment_bytes = LogConfig::default().segment_bytes;
     let mut options = LogOptions::new(identity.store_id, segment_bytes);
     // Without further threads, the steps have one order, which the simulator needs.

@@ -91,11 +91,26 @@ impl Draft {
         Ok(())
     }
 
+    /// Checks that the temporary path does not lead to a copy of only a part of this file, as it does if a copy of the directory
+    /// has replaced the original.
+    pub(crate) fn check_path(&self) -> Result<(), StorageError> {
+        let failed = |error| StorageError::io("find", &self.path, 0, error);
+        // Some network file systems have no stable ids of files, so the length decides.
+        if self.file.is_at(&self.path).is_ok_and(|is_there| !is_there) {
+            let found = self.disk.open(&self.path, OpenMode::Read);
+            if found.and_then(|found| found.len()).map_err(failed)? != self.offset {
+                return Err(failed(std::io::ErrorKind::NotFound.into()));
+            }
+        }
+        Ok(())
+    }
+
     /// Syncs the file and gives it its final name. Both are durable when this returns.
     pub(crate) fn land(mut self, path: &Path) -> Result<(), StorageError> {
         if !mutant!("file-gets-its-name-before-sync") {
             self.sync()?;
         }
+        self.check_path()?;
         self.disk
             .rename(&self.path, path)
             .map_err(|e| StorageError::io("rename to", path, 0, e))?;
@@ -109,6 +124,7 @@ impl Draft {
     /// Does the same, unless a file has that name. Returns whether this file has got the name.
     pub(crate) fn commit_if_absent(mut self, path: &Path) -> Result<bool, StorageError> {
         self.sync()?;
+        self.check_path()?;
         match self.disk.rename_new(&self.path, path) {
             Ok(()) => self.landed = true,
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => return Ok(false),

@@ -312,19 +312,21 @@ impl Preallocator {
     }
 
     /// Returns the requested segment and waits until it exists. If it is too small for an entry of `entry_bytes`,
-    /// which is normal for the largest entries, it is created again in a larger size.
+    /// which is normal for the largest entries, it is created again in a larger size. So is one whose file is gone.
     pub(super) fn take(&mut self, number: u64, entry_bytes: usize) -> Result<Segment, StorageError> {
         let wanted = Wanted::now(number, entry_bytes);
+        // A log that ends a segment without a successor does not open again.
+        let is_usable = |segment: &Segment| wanted.is_met_by(segment) && !segment.is_gone();
         let segment = match self {
             Self::Thread(thread) => match thread.take()? {
-                segment if wanted.is_met_by(&segment) => segment,
+                segment if is_usable(&segment) => segment,
                 _ => {
                     thread.send(Job::Prepare(wanted));
                     thread.take()?
                 }
             },
             Self::Task(task) => match task.ready.take() {
-                Some(segment) if wanted.is_met_by(&segment) => segment,
+                Some(segment) if is_usable(&segment) => segment,
                 _ => task.maker.make(wanted, &mut |_| Ok(URGENT_PART_BYTES))?,
             },
         };

@@ -42,6 +42,11 @@ impl Segment {
         self.bytes - END_BYTES
     }
 
+    /// Returns whether the file was deleted, moved or replaced. A failed lookup proves no loss. Blocks.
+    pub(super) fn is_gone(&self) -> bool {
+        self.file.is_at(&self.path).is_ok_and(|is_there| !is_there)
+    }
+
     pub(super) fn io(
         &self,
         action: &'static str,

@@ -165,10 +165,9 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns whether this segment has left the directory, and records that. A failed lookup proves no loss. Blocks.
+    /// Returns whether this segment has left the directory, and records that. Blocks.
     pub(super) fn has_lost(&self, segment: &Segment) -> bool {
-        let is_gone = segment.file.is_at(&segment.path).is_ok_and(|is_there| !is_there);
-        is_gone && self.find_segments().is_ok() && self.loss().is_some()
+        segment.is_gone() && self.find_segments().is_ok() && self.loss().is_some()
     }
 
     /// Returns the error for a segment that was missing at the last search.

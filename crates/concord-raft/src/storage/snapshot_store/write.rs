@@ -41,16 +41,19 @@ impl SnapshotWriter {
         self.draft.append_or_measure(&buffer)
     }
 
-    /// Completes the snapshot: syncs the file and gives it its final name. Durable when this returns.
+    /// Completes the snapshot: verifies every byte, syncs the file and gives it its final name. Durable when this returns.
     ///
     /// # Errors
     ///
-    /// [`StorageError::Full`] or [`StorageError::Io`]. There is then no snapshot, or one that a power cut can still
-    /// remove.
+    /// [`StorageError::Corrupt`], [`StorageError::Full`] or [`StorageError::Io`]. There is then no snapshot, or one that a
+    /// power cut can still remove.
     pub fn finish(mut self) -> Result<SnapshotFile, StorageError> {
         let mut buffer = Vec::new();
         self.blocks.finish(&mut buffer);
         self.draft.append(&buffer)?;
+        // A start reads only the newest snapshot, so a damaged one would hide the intact one before it.
+        self.draft.check_path()?;
+        SnapshotReader::open(self.draft.disk(), self.draft.path())?.try_for_each(|chunk| chunk.map(drop))?;
         self.store.land(self.draft, &self.header)
     }
 }

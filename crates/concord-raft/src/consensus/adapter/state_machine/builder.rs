@@ -209,8 +209,6 @@ fn build(
         }
     }
     let file = writer.finish()?;
-    // Verify the file before openraft purges the log entries that it replaces.
-    file.verify()?;
     store.keep_newest(limits::SNAPSHOTS_KEPT)?;
     Ok(Ok(file))
 }

@@ -131,6 +131,24 @@ async fn a_copy_that_replaces_the_log_stays_unchanged() {
     }
 }
 
+#[tokio::test]
+async fn a_deleted_spare_segment_is_created_again() {
+    let mut log = Log::with_entries(0).await;
+    fs::remove_file(segment::path(&log.directory, 2)).unwrap();
+    let appended = async {
+        for index in 1..=10 {
+            append(&mut log.store, vec![entry(index, 10_000)]).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), appended)
+        .await
+        .unwrap();
+    drop(log.store);
+    log.handle.closed().await;
+    let (store, _handle) = open_in(&log.directory);
+    assert_eq!(store.reader().ends(), (None, Some(log_id(1, 10))));
+}
+
 #[test]
 fn a_copy_of_an_incomplete_segment_does_not_get_its_name() {
     let root = TempDir::new().unwrap();
