@@ -31,6 +31,8 @@ pub(crate) mod write;
 mod bulk;
 mod lease;
 pub(crate) mod new_lease;
+#[cfg(feature = "embedded")]
+pub(crate) mod poll_series;
 pub mod txn;
 
 mod ensure_index;

@@ -10,11 +10,11 @@ use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_core::txn::Txn;
 
+#[cfg(feature = "embedded")]
+use super::poll_series::Series;
 use super::write_id::next_write_id;
 use super::{Concord, call};
 use crate::error::{Error, ErrorKind};
-#[cfg(feature = "embedded")]
-use crate::recipes::client::series::Series;
 use crate::txn::{StepResult, Transaction};
 
 /// Returns whether the current request has a write id, and so may be the retry of one that was applied.

@@ -5,7 +5,6 @@
 
 mod acquire;
 mod polls;
-pub(crate) mod series;
 
 use concord_core::command::Command;
 use concord_core::ids::{LeaseId, Revision};

@@ -11,7 +11,7 @@
 //!
 //! The store forgets its oldest replies, and a forgotten key could acquire the name again. So a request begins at the last key
 //! that the store remembers. It also moves on from an old refusal, so that the store remembers a key while the client polls.
-//! Not here: the names of the keys (`series`).
+//! Not here: the names of the keys (`concord::poll_series`).
 
 use std::time::Duration;
 
@@ -19,9 +19,9 @@ use concord_core::ids::{LeaseId, Revision};
 use tokio::time::Instant;
 
 use super::acquire::Outcome;
-use super::series::Series;
 use super::{Held, send};
 use crate::concord::new_lease::{derived_lease_id, digest_of};
+use crate::concord::poll_series::Series;
 use crate::error::{Error, ErrorKind};
 use crate::recipes::claim::Application;
 use crate::txn::{Transaction, key};

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use concord_core::options::ReadPlan;
 
 use super::Local;
+use crate::concord::poll_series::Series;
 use crate::error::Error;
-use crate::recipes::client::series::Series;
 
 impl Local {
     /// See [`Series::position`].

@@ -1,7 +1,7 @@
 //! The idempotency keys of a series of polls, and how a node finds the present poll in its replica.
 //!
 //! All keys begin with the digest of the request and the number of their poll, so the greatest one belongs to the last poll.
-//! Not here: the writes under these keys (`polls`, `acquire`).
+//! Not here: the writes under these keys (`recipes::client`).
 
 use concord_core::ids::Revision;
 use concord_core::policy::PrincipalId;
@@ -17,17 +17,17 @@ pub(crate) struct Series(pub(crate) [u8; 32]);
 
 impl Series {
     /// Returns the key of the write that enters the queue.
-    pub(super) fn entry_key(self, number: u64) -> Vec<u8> {
+    pub(crate) fn entry_key(self, number: u64) -> Vec<u8> {
         [self.0.as_slice(), &number.to_be_bytes()].concat()
     }
 
     /// Returns the key of the write that leaves the queue.
-    pub(super) fn exit_key(self, number: u64, token: Revision) -> Vec<u8> {
+    pub(crate) fn exit_key(self, number: u64, token: Revision) -> Vec<u8> {
         [&self.entry_key(number), EXIT, &token.get().to_be_bytes()].concat()
     }
 
     /// Returns the key of the write that reports the refusal of a quota. That ends the poll, so the key has the next number.
-    pub(super) fn report_key(self, number: u64) -> Vec<u8> {
+    pub(crate) fn report_key(self, number: u64) -> Vec<u8> {
         [self.entry_key(number.saturating_add(1)).as_slice(), b"report"].concat()
     }
 
