@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::acquire::Outcome;
 use super::{Held, send};
+use crate::concord::Concord;
 use crate::concord::new_lease::{derived_lease_id, digest_of};
 use crate::concord::poll_series::Series;
 use crate::error::{Error, ErrorKind};
@@ -90,18 +91,26 @@ impl<'a> Polls<'a> {
         let application = self.application;
         let deadline = Instant::now() + application.concord.request_timeout();
         let first_key = self.poll(0).entry_key;
-        let (mut number, was_refused) = application.concord.poll_position(self.series, &first_key).await?;
-        // Repeating a poll counts against the rate of a tenant, which may then refuse the next one.
-        if was_refused && self.refusal().await?.is_none() {
-            number = number.saturating_add(1);
-        }
+        let (start, is_start_old) = application.concord.poll_position(self.series, &first_key).await?;
+        let mut number = start;
         loop {
-            let poll = self.poll(number);
-            match application.attempt(self.wait, Some(&poll)).await? {
+            let outcome = application.attempt(self.wait, Some(&self.poll(number))).await;
+            // Otherwise each request would spend the rate of its tenant on the earlier poll, and none would get further.
+            if number > start
+                && outcome
+                    .as_ref()
+                    .is_err_and(|error| error.kind() == ErrorKind::RateLimited)
+            {
+                drop(self.report_once(number - 1).await);
+            }
+            match outcome? {
                 Outcome::Acquired(held) => return Ok(held),
+                Outcome::Taken if number == start && is_start_old => {}
                 Outcome::Taken => {
-                    if let Some(refusal) = self.refusal().await? {
-                        return Err(refusal);
+                    let line = application.line().await?;
+                    let is_queued = line.holders.iter().any(|holder| holder.lease == self.lease);
+                    if !line.holders.is_empty() && !is_queued {
+                        return Err(application.held_by(line.holders.first()));
                     }
                 }
                 // No read shows whether the quota is still spent. So a refusal counts once, and the next poll gets the next key.
@@ -121,15 +130,7 @@ impl<'a> Polls<'a> {
         }
     }
 
-    /// Returns the error for this request if only other clients are in the queue now.
-    async fn refusal(&self) -> Result<Option<Error>, Error> {
-        let line = self.application.line().await?;
-        let is_queued = line.holders.iter().any(|holder| holder.lease == self.lease);
-        let is_taken = !line.holders.is_empty() && !is_queued;
-        Ok(is_taken.then(|| self.application.held_by(line.holders.first())))
-    }
-
-    /// Returns whether this is the first request that reports the refusal of this poll, at any node.
+    /// Records that a poll was refused. Returns whether this is the first request that does so, at any node.
     ///
     /// The transaction changes nothing, and is different each time. So the store reports a second one as a conflict.
     async fn report_once(&self, number: u64) -> Result<bool, Error> {
@@ -137,7 +138,9 @@ impl<'a> Polls<'a> {
         let own = self.application.place.clone()?.key("", self.lease);
         let random = Revision::new(u64::from_be_bytes(concord.random()?) >> 1);
         let txn = Transaction::new().when(key(&own).create_revision().is(random));
-        match send(concord, txn, Some(&self.series.report_key(number))).await {
+        let (txn, report_key) = (&txn, &self.series.report_key(number));
+        let report = |sender: Concord| async move { send(&sender, txn.clone(), Some(report_key)).await };
+        match concord.undoing(report).await {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == ErrorKind::IdempotencyConflict => Ok(false),
             Err(error) => Err(error),
@@ -185,14 +188,8 @@ mod tests {
                 ErrorKind::ConditionFailed
             );
             cluster.advance(HOUR).await.unwrap();
-            numbers.push(
-                cluster
-                    .node(0)
-                    .poll_position(polls.series, b"key")
-                    .await
-                    .unwrap()
-                    .0,
-            );
+            let position = cluster.node(0).poll_position(polls.series, b"key").await;
+            numbers.push(position.unwrap().0);
         }
         // Few polls need a new key, so they do not displace the keys of other clients.
         assert!(

@@ -121,6 +121,25 @@ async fn i38_a_late_acquisition_with_an_idempotency_key_takes_nothing() {
     cluster.stop().await;
 }
 
+#[tokio::test]
+async fn another_request_under_the_key_of_a_refused_poll_gets_a_conflict() {
+    let cluster = Cluster::start(1).await;
+    let url = &cluster.url(0);
+    let (rival, key, body) = (take(url).await, "idempotency-key: one", json!({"ttl": "5m"}));
+    assert_eq!(request(url, "POST locks/x", key, &body).await.status, 412);
+    release(url, &rival).await;
+    for (line, body) in [
+        ("POST locks/y", body),
+        ("POST locks/x", json!({"ttl": "5m", "wait": "1s"})),
+    ] {
+        assert_eq!(
+            request(url, line, key, &body).await.code(),
+            "idempotency_conflict"
+        );
+    }
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn polls_with_one_idempotency_key_get_the_lock_once_at_any_node() {
     let cluster = Cluster::start(3).await;
@@ -249,15 +268,20 @@ async fn a_tenant_with_one_write_a_second_gets_the_lock_by_polling_with_one_key(
     root(url, "POST", "/tenants", r#"{"id":"acme","max_ops_per_sec":1}"#).await;
     let issued = root(url, "POST", "/tokens", r#"{"roles":["tenant_acme"]}"#).await;
     let token = issued["token"].as_str().unwrap();
-    for (name, body) in [
-        ("x", json!({"ttl": "5m"})),
-        ("y", json!({"ttl": "5m", "wait": "1ms"})),
+    for (name, body, refusal) in [
+        ("x", json!({"ttl": "5m"}), 412),
+        ("y", json!({"ttl": "5m", "wait": "1ms"}), 412),
+        ("z", json!({"ttl": "5m"}), 507),
     ] {
-        let (path, line) = (
-            format!("/locks/acme%23{name}"),
-            format!("POST locks/acme%23{name}"),
-        );
-        let rival = root(url, "POST", &path, r#"{"ttl":"5m"}"#).await;
+        let path = format!("/locks/acme%23{name}");
+        let line = format!("POST locks/acme%23{name}");
+        let (method, remedy, change) = if refusal == 412 {
+            let rival = root(url, "POST", &path, r#"{"ttl":"5m"}"#).await;
+            ("DELETE", format!("{path}?lease={}", rival["lease"]), "")
+        } else {
+            root(url, "PATCH", "/tenants/acme", r#"{"max_keys":1}"#).await;
+            ("PATCH", "/tenants/acme".to_owned(), r#"{"max_keys":10}"#)
+        };
         let headers = format!("authorization: Bearer {token}\r\nidempotency-key: {name}");
         let poll = async || {
             let mut ticks = tokio::time::interval(std::time::Duration::from_millis(1_100));
@@ -270,8 +294,8 @@ async fn a_tenant_with_one_write_a_second_gets_the_lock_by_polling_with_one_key(
             }
             429
         };
-        assert_eq!(poll().await, 412);
-        root(url, "DELETE", &format!("{path}?lease={}", rival["lease"]), "").await;
+        assert_eq!(poll().await, refusal);
+        root(url, method, &remedy, change).await;
         assert_eq!(poll().await, 200, "{body}");
     }
     cluster.stop().await;
