@@ -222,6 +222,13 @@ impl DiskFile for OsFile {
         }
     }
 
+    #[cfg(unix)]
+    fn is_deleted(&self) -> bool {
+        use std::os::unix::fs::MetadataExt as _;
+
+        self.0.metadata().is_ok_and(|found| found.nlink() == 0)
+    }
+
     fn written_at(&self) -> Option<Timestamp> {
         Some(timestamp(self.0.metadata().ok()?.modified().ok()?))
     }

@@ -142,6 +142,11 @@ pub trait DiskFile: Debug + Send + Sync {
     fn is_at(&self, _path: &Path) -> io::Result<bool> {
         Ok(true)
     }
+    /// Returns whether the file is known to have no name any more. A moved one still has a name.
+    #[doc(hidden)]
+    fn is_deleted(&self) -> bool {
+        false
+    }
     /// Returns the time of the last write, if it is known.
     fn written_at(&self) -> Option<Timestamp> {
         None

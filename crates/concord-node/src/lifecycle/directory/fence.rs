@@ -234,6 +234,10 @@ impl DiskFile for FencedFile {
         self.file.is_at(path)
     }
 
+    fn is_deleted(&self) -> bool {
+        self.file.is_deleted()
+    }
+
     fn written_at(&self) -> Option<Timestamp> {
         self.file.written_at()
     }

@@ -223,6 +223,10 @@ impl DiskFile for LimitedFile {
         self.file.is_at(path)
     }
 
+    fn is_deleted(&self) -> bool {
+        self.file.is_deleted()
+    }
+
     fn written_at(&self) -> Option<Timestamp> {
         self.file.written_at()
     }

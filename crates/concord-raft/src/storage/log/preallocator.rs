@@ -312,11 +312,12 @@ impl Preallocator {
     }
 
     /// Returns the requested segment and waits until it exists. If it is too small for an entry of `entry_bytes`,
-    /// which is normal for the largest entries, it is created again in a larger size. So is one whose file is gone.
+    /// which is normal for the largest entries, it is created again in a larger size. So is one that was deleted.
     pub(super) fn take(&mut self, number: u64, entry_bytes: usize) -> Result<Segment, StorageError> {
         let wanted = Wanted::now(number, entry_bytes);
-        // A log that ends a segment without a successor does not open again.
-        let is_usable = |segment: &Segment| wanted.is_met_by(segment) && !segment.is_gone();
+        // A log that ends a segment without a successor does not open again. A moved file may return, and would replace a new one.
+        let is_deleted = |segment: &Segment| segment.is_gone() && segment.file.is_deleted();
+        let is_usable = |segment: &Segment| wanted.is_met_by(segment) && !is_deleted(segment);
         let segment = match self {
             Self::Thread(thread) => match thread.take()? {
                 segment if is_usable(&segment) => segment,

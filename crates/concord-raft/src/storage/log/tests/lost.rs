@@ -149,6 +149,20 @@ async fn a_deleted_spare_segment_is_created_again() {
     assert_eq!(store.reader().ends(), (None, Some(log_id(1, 10))));
 }
 
+#[tokio::test]
+async fn a_moved_spare_segment_can_be_moved_back() {
+    let mut log = Log::with_entries(0).await;
+    let spare = segment::path(&log.directory, 2);
+    fs::rename(&spare, &log.moved).unwrap();
+    let answer = log.append_in_vain(1, 60_000).await;
+    fs::rename(&log.moved, &spare).unwrap();
+    answer.await.unwrap().unwrap();
+    drop(log.store);
+    log.handle.closed().await;
+    let (store, _handle) = open_in(&log.directory);
+    assert_eq!(store.reader().ends(), (None, Some(log_id(1, 1))));
+}
+
 #[test]
 fn a_copy_of_an_incomplete_segment_does_not_get_its_name() {
     let root = TempDir::new().unwrap();
