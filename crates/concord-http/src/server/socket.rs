@@ -120,8 +120,8 @@ impl DirectorySocket {
         self.shared.stay(&Method::POST);
     }
 
-    /// Completes when a client has asked the server to end, no other one is connected, and no index fills. Dropping the future
-    /// loses nothing.
+    /// Completes when a client has asked the server to end, no other one is connected, no index fills, and the log is intact.
+    /// Dropping the future loses nothing.
     #[doc(hidden)]
     pub async fn only_client_leaves(&self) {
         let mut leaves = self.leaves.lock().await;
@@ -129,7 +129,7 @@ impl DirectorySocket {
         while let Some(leave) = leaves.recv().await {
             // Under this lock, a client that asks the server to stay is either counted or refused.
             let mut life = self.shared.life.lock();
-            let answer = if *life == Life::Kept || self.listener.connections().0 > 1 {
+            let answer = if *life == Life::Kept || self.listener.connections().0 > 1 || self.has_lost_log() {
                 StatusCode::CONFLICT
             } else if self.is_filling_index() {
                 StatusCode::ACCEPTED
@@ -141,6 +141,13 @@ impl DirectorySocket {
                 return;
             }
         }
+    }
+
+    /// Returns whether the node of this process has lost its log. Its memory may then have the only copy of the data. Blocks.
+    #[doc(hidden)]
+    pub fn has_lost_log(&self) -> bool {
+        let node = self.shared.concord.running_node();
+        node.is_some_and(|node| node.service().node().look_for_lost_log())
     }
 
     /// Returns whether the node of this process is filling an index. Reads start no server, so nobody else would finish that.

@@ -59,6 +59,14 @@ impl<M: Machine> Node<M> {
     pub fn has_lost_log(&self) -> bool {
         self.inner.log.loss().is_some()
     }
+
+    /// Does the same after a new look at the files. Such a node must not stop by itself. Blocks.
+    #[doc(hidden)]
+    pub fn look_for_lost_log(&self) -> bool {
+        // After an error, the last result counts.
+        drop(self.inner.log.find_segments());
+        self.has_lost_log()
+    }
 }
 
 impl<M: Machine> Inner<M> {

@@ -256,7 +256,7 @@ impl Server<'_> {
     }
 
     /// Keeps the record right. Completes when the socket has had no connection for long enough and no index fills, or a
-    /// request asks for it.
+    /// request asks for it. After the loss of the log, only a stop ends it.
     async fn look(&self, socket: &DirectorySocket, record: &mut Record) -> End {
         let mut used_at = Instant::now();
         loop {
@@ -268,18 +268,20 @@ impl Server<'_> {
             }
             self.directory.exit_if_deleted();
             record.refresh(self.concord, &self.settings.config);
-            let request = self.take_request(record);
-            // After the loss of the log, the memory of this process may have the only copy of the data.
-            let has_lost_log =
-                (self.concord.running_node()).is_some_and(|node| node.service().node().has_lost_log());
-            if socket.take_activity() || self.args.service || has_lost_log {
+            let request = self.take_request(socket, record);
+            if socket.take_activity() || self.args.service {
                 used_at = Instant::now();
             }
             let end = match request {
                 Some(request @ (Request::Restart | Request::Replace)) => return End::Asked(request),
                 Some(Request::Stop) => End::Asked(Request::Stop),
-                None if used_at.elapsed() >= self.args.idle && !socket.is_filling_index() => End::Idle,
-                None => continue,
+                None if used_at.elapsed() < self.args.idle
+                    || socket.is_filling_index()
+                    || socket.has_lost_log() =>
+                {
+                    continue;
+                }
+                None => End::Idle,
             };
             // I37: clients that come meanwhile are served, and do not wait for the next server.
             if let Some(node) = self.concord.running_node() {
@@ -292,9 +294,19 @@ impl Server<'_> {
         }
     }
 
-    /// Returns the request to this server. It refuses a restart that would leave the clients without a server.
-    fn take_request(&self, record: &Record) -> Option<Request> {
+    /// Returns the request to this server. It refuses one that would leave the clients without a server.
+    fn take_request(&self, socket: &DirectorySocket, record: &Record) -> Option<Request> {
         let request = control::take_request(record.start())?;
+        if request != Request::Stop && socket.has_lost_log() {
+            let message = "a file of the log was deleted, moved or replaced, so the running server may have the only copy of \
+                           the data: run `concord health` before you stop it";
+            let cause = CliError::Request {
+                code: "refused",
+                message: message.to_owned(),
+            };
+            control::refuse(record.start(), &cause);
+            return None;
+        }
         if request != Request::Restart {
             return Some(request);
         }

@@ -74,7 +74,7 @@ pub(super) fn take_request(start: u64) -> Option<Request> {
     Some(request)
 }
 
-/// Tells `concord serve --restart` why this start of the server continues.
+/// Tells the sender of a request why this start of the server continues.
 pub(super) fn refuse(start: u64, cause: &CliError) {
     tracing::error!(%cause, "refusing to restart");
     if let Err(error) = write_request_file(&format!("refused {start}\n{cause}\n")) {
@@ -252,13 +252,21 @@ fn end(path: &Path, request: Request) -> Result<(), CliError> {
 ///
 /// # Errors
 ///
-/// Why the process of `--restart` could not serve in its place.
+/// Why the process of `--restart` or a service could not serve in its place.
 pub(super) fn replace(path: &Path, own: &Record, is_restart: bool) -> Result<bool, CliError> {
     let Some(running) = ServerRecord::running(Path::new(HERE)) else {
         return Ok(own.is_service() && terminate_earlier_release());
     };
     if !own.replaces(&running) {
         return Ok(false);
+    }
+    // The server may have refused the last request.
+    if let Err(error) = check_refusal(&running) {
+        return if is_restart || own.is_service() {
+            Err(error)
+        } else {
+            Ok(false)
+        };
     }
     // A service reports its own error, and may be a guest.
     if !own.is_service()

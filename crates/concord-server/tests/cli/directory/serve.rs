@@ -208,21 +208,27 @@ async fn a_server_removes_no_file_while_its_directory_is_being_deleted() {
 }
 
 #[tokio::test]
-async fn an_idle_server_that_has_lost_its_log_keeps_the_data_until_it_is_stopped() {
+async fn a_server_that_has_lost_its_log_keeps_the_data_until_it_is_stopped() {
     let root = tempfile::tempdir().unwrap();
-    let mut server = Server::start(root.path());
-    assert_eq!(server.ask("POST kv/n/increment", "value"), 1);
-    fs::remove_dir_all(root.path().join("log")).unwrap();
-    let has_noticed = async || {
-        text(server.send("", "GET /ready"))
-            .contains("moved or replaced")
-            .then_some(())
-    };
-    eventually("the server notices the loss", has_noticed).await;
+    let dir = root.path();
+    let run = |words: &[&str]| concord().args(words).current_dir(dir).output().unwrap();
+    assert_eq!(Server::start(dir).ask("POST kv/n/increment", "value"), 1);
+    control(dir, "--stop");
+    // The command that has started the server ends, and the server is idle.
+    run(&["--dir", ".", "lock", "l", "--", "rm", "-r", "log"]);
+    let mut server = Server::running(dir);
     server.client = None;
-    pass(5).await;
-    assert_eq!(server.ask("GET kv/n?consistency=eventual", "value"), 1);
-    control(root.path(), "--stop");
+    pass(12).await;
+    for flag in ["--restart", "--service"] {
+        let refused = run(&["serve", ".", flag]);
+        assert!(stderr(&refused).contains("the only copy"), "{refused:?}");
+    }
+    let program = Concord::open(config(dir)).await.unwrap();
+    assert!(program.get("n").eventual().await.unwrap().data.is_some());
+    program.shutdown().await.unwrap();
+
+    assert_eq!(Server::running(dir).process, server.process);
+    control(dir, "--stop");
     server.ended().await;
 }
 

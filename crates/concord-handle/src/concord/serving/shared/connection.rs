@@ -138,7 +138,10 @@ pub(super) async fn serve(
         return End::Closed;
     };
     match hello {
-        [VERSION, 1] if handover.is_due() => return End::ProgramArrived,
+        // Without its log, the memory of this node may have the only copy of the data.
+        [VERSION, 1] if handover.is_due() && !node.service().node().look_for_lost_log() => {
+            return End::ProgramArrived;
+        }
         [VERSION, _] => {}
         [other, _] => {
             let message = format!("its owner reads calls of version {VERSION}, not of version {other}");
