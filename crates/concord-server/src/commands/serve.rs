@@ -16,6 +16,7 @@ mod log;
 mod record;
 pub(super) mod settings;
 
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,7 +110,8 @@ pub(super) fn run(args: &ServeArgs) -> Result<(), CliError> {
     }
     // The program may be replaced from here on, and a relative path means nothing after the next step.
     let mut record = Record::new(args)?;
-    let replace = || control::replace(&path, &record, args.restart);
+    let has_asked = Cell::new(false);
+    let replace = || control::replace(&path, &record, args.restart, &has_asked);
     let Some(directory) = Directory::lock(&path, args, replace)? else {
         return Ok(());
     };

@@ -3,6 +3,7 @@
 //! The request is a file in the directory, because a process id means nothing in another container. A server of release
 //! 0.7 does not look for it, and gets a signal. A server that refuses a restart puts its cause into the same file.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
@@ -253,15 +254,22 @@ fn end(path: &Path, request: Request) -> Result<(), CliError> {
 /// # Errors
 ///
 /// Why the process of `--restart` or a service could not serve in its place.
-pub(super) fn replace(path: &Path, own: &Record, is_restart: bool) -> Result<bool, CliError> {
+pub(super) fn replace(
+    path: &Path,
+    own: &Record,
+    is_restart: bool,
+    has_asked: &Cell<bool>,
+) -> Result<bool, CliError> {
     let Some(running) = ServerRecord::running(Path::new(HERE)) else {
         return Ok(own.is_service() && terminate_earlier_release());
     };
     if !own.replaces(&running) {
         return Ok(false);
     }
-    // The server may have refused the last request.
-    if let Err(error) = check_refusal(&running) {
+    // A refusal from before the first request was meant for another process.
+    if has_asked.get()
+        && let Err(error) = check_refusal(&running)
+    {
         return if is_restart || own.is_service() {
             Err(error)
         } else {
@@ -275,7 +283,8 @@ pub(super) fn replace(path: &Path, own: &Record, is_restart: bool) -> Result<boo
         // A client that cannot serve uses the server that runs.
         return if is_restart { Err(error) } else { Ok(false) };
     }
-    Ok(Request::Replace.send(&running).is_ok())
+    has_asked.set(Request::Replace.send(&running).is_ok());
+    Ok(has_asked.get())
 }
 
 /// Ends a server of release 0.7, which has no record. Returns whether it has.

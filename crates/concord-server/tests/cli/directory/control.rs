@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use concord_kv::Concord;
+use concord_kv::interface::directory::server::ServerRecord;
 use rustix::process::Signal;
 
 use super::server::{Server, command, control, files, health, hold_lock};
@@ -101,6 +102,23 @@ pub(super) fn start_service(dir: &Path, systemd: &UnixDatagram) -> Running {
     systemd.recv(&mut message).unwrap();
     assert!(message.starts_with(b"READY=1"));
     service
+}
+
+#[tokio::test]
+async fn the_refusal_of_an_interrupted_restart_does_not_keep_a_service_from_starting() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    let systemd = UnixDatagram::bind(root.path().join("notify")).unwrap();
+    systemd.set_read_timeout(Some(PATIENCE)).unwrap();
+    let server = Server::start(dir);
+    let start = ServerRecord::running(dir).unwrap().start;
+    fs::write(
+        dir.join("http.stop"),
+        format!("refused {start}\na wrong setting\n"),
+    )
+    .unwrap();
+    let _service = start_service(dir, &systemd);
+    server.ended().await;
 }
 
 #[tokio::test]
