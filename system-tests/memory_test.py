@@ -422,7 +422,9 @@ class SlowBucket(RandomValues):
         self.wait("a check", lambda: any(node.metric("archive_unreplayed") for node in self.nodes))
         assert not any(node.metric("archive_damaged") for node in self.nodes)
         report = json.dumps(self.leader().send("GET", "/cluster/health"))
-        assert "does not fit twice" in report and "cannot be read back" not in report, report
+        # The replay may give way to other work before it has reached the size of the store.
+        assert "does not fit twice" in report or "requests needed the memory" in report, report
+        assert "cannot be read back" not in report, report
         return "the archive of the full store is intact, and lacks only a replay"
 
 
