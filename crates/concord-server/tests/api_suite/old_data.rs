@@ -118,12 +118,13 @@ fn by_name(mut tokens: Json) -> Json {
     tokens
 }
 
-/// A node that stalls for some seconds extends its leases.
+/// A lease may be extended up to its TTL: by a stall, or by the whole stop if the upgrade is the first entry after it.
 fn unextended(lease: &Json, old: &Json) -> Json {
     let mut lease = lease.clone();
-    let deadlines = lease["expires_at"].as_u64().zip(old["expires_at"].as_u64());
-    let extension = deadlines.and_then(|(now, before)| now.checked_sub(before));
-    if extension.is_some_and(|millis| Duration::from_millis(millis) < PATIENCE) {
+    let is_in_order = |low: &Json, high: &Json| low.as_u64().zip(high.as_u64()).is_some_and(|(a, b)| a <= b);
+    if is_in_order(&old["expires_at"], &lease["expires_at"])
+        && is_in_order(&lease["remaining_ms"], &old["ttl_ms"])
+    {
         lease["expires_at"] = old["expires_at"].clone();
     }
     lease
