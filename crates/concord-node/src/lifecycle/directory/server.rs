@@ -10,7 +10,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::locks::{HeldFile, is_locked};
-use super::manifest::read_small;
+use super::manifest::{read_small, root_of};
+use super::presence;
 use crate::os;
 
 /// The socket of the server.
@@ -59,6 +60,12 @@ impl ServerRecord {
     /// Returns the record of the server that runs. A server of release 0.7 has none.
     pub fn running(data_dir: &Path) -> Option<Self> {
         HeldFile::read(&data_dir.join(RECORD))
+    }
+
+    /// Returns whether this server runs the node, and is no guest.
+    #[doc(hidden)]
+    pub fn has_node(&self, data_dir: &Path) -> bool {
+        presence::read(&root_of(data_dir)).is_some_and(|owner| owner.process == self.process)
     }
 
     /// Writes the record, or replaces the one that this server has written.

@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use concord_cli::CliError;
 use concord_kv::Config;
 use concord_kv::config::ConfigErrorKind;
+use concord_kv::interface::directory::server::ServerRecord;
 use concord_kv::interface::directory::{check_server, survey};
 
 use super::record::Record;
@@ -50,6 +51,18 @@ pub(super) fn restart(
 pub(super) fn successor(path: &Path) -> Result<(), CliError> {
     let next = beside_server(path)?;
     Ok(check_server(&next.config)?)
+}
+
+/// Checks that a service can take the place of the server that runs. That one may have the port for metrics, so the port is
+/// left to the start.
+pub(super) fn service(path: &Path, running: &ServerRecord) -> Result<(), CliError> {
+    let next = Settings::load(path)?;
+    // The successor of a guest is a guest, which needs only the file.
+    if running.has_node(path) {
+        files(&next.config, None)?;
+        check_server(&next.config)?;
+    }
+    Ok(())
 }
 
 /// Checks the settings in another process than the server that runs, and returns them.

@@ -276,10 +276,9 @@ pub(super) fn replace(
             Ok(false)
         };
     }
-    // A service reports its own error, and may be a guest.
-    if !own.is_service()
-        && let Err(error) = check::successor(path)
-    {
+    if own.is_service() {
+        check::service(path, &running)?;
+    } else if let Err(error) = check::successor(path) {
         // A client that cannot serve uses the server that runs.
         return if is_restart { Err(error) } else { Ok(false) };
     }

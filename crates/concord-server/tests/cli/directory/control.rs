@@ -121,6 +121,46 @@ async fn the_refusal_of_an_interrupted_restart_does_not_keep_a_service_from_star
     server.ended().await;
 }
 
+#[test]
+fn a_service_with_a_mistake_leaves_the_server_alone() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    let server = Server::start(dir);
+    for (settings, named) in [
+        ("x = [", "concord.toml"),
+        ("backup.encryption_key_file = 'missing'", "encryption_key_file"),
+        (
+            "audit = { enabled = true, dir = 'concord.toml/audit' }",
+            "audit.dir",
+        ),
+    ] {
+        fs::write(dir.join("concord.toml"), settings).unwrap();
+        let refused = concord().arg("serve").arg(dir).arg("--service").output().unwrap();
+        assert!(
+            !refused.status.success() && stderr(&refused).contains(named),
+            "{refused:?}"
+        );
+        assert!(ServerRecord::running(dir).is_some(), "{named}");
+        assert!(server.ask("POST kv/n/increment", "value").is_u64());
+        assert!(!dir.join("http.service").exists());
+    }
+}
+
+#[tokio::test]
+async fn a_service_replaces_a_guest_without_the_key_of_the_owner() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    let systemd = UnixDatagram::bind(root.path().join("notify")).unwrap();
+    systemd.set_read_timeout(Some(PATIENCE)).unwrap();
+    let program = Concord::open(config(dir)).await.unwrap();
+    let guest = Server::start(dir);
+    fs::write(dir.join("concord.toml"), "backup.encryption_key_file = 'missing'").unwrap();
+    let _service = start_service(dir, &systemd);
+    guest.ended().await;
+    assert_eq!(Server::running(dir).ask("POST kv/n/increment", "value"), 1);
+    program.shutdown().await.unwrap();
+}
+
 #[tokio::test]
 async fn a_service_replaces_the_server_of_a_client_and_no_client_starts_one() {
     let root = tempfile::tempdir().unwrap();
