@@ -65,6 +65,15 @@ def test_the_line_after_a_command_can_change_the_settings(directory, tmp_path):
     assert (tmp_path / "elsewhere" / new_backup(directory)).exists()
 
 
+def test_a_service_with_a_mistake_leaves_the_running_server_alone(directory):
+    create(directory)
+    with concord_kv.open(directory, timeout=PATIENCE) as db:
+        db.increment("runs")
+        (directory / "concord.toml").write_text("backup.encryption_key_file = 'missing'")
+        assert "encryption_key_file" in attempt("serve", directory, "--service").stderr
+        assert db.increment("runs") == 2
+
+
 def test_backups_continue_in_a_folder_with_another_inode(directory, tmp_path):
     backups = tmp_path / "backups"
     backups.mkdir()
