@@ -182,7 +182,7 @@ fn name_owner(error: OpenError, data_dir: &Path) -> OpenError {
     }
     let server = ServerRecord::running(data_dir);
     let (process, advice) = match presence::read(&manifest::root_of(data_dir)) {
-        Some(owner) if server.is_some_and(|server| server.has_node(data_dir)) => (
+        Some(owner) if server.is_some_and(|server| server.process == owner.process) => (
             owner.process,
             "`concord serve`: stop its clients, and run `concord serve --stop` on the directory",
         ),

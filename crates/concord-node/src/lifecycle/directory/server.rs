@@ -10,8 +10,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::locks::{HeldFile, is_locked};
-use super::manifest::{read_small, root_of};
-use super::presence;
+use super::manifest::read_small;
 use crate::os;
 
 /// The socket of the server.
@@ -54,18 +53,15 @@ pub struct ServerRecord {
     pub upgrades_to: Option<u8>,
     /// The machine version of the store before this server has raised it.
     pub raised_from: Option<u8>,
+    /// Whether it runs the node, and is no guest. A server before release 0.11 does not say so.
+    #[doc(hidden)]
+    pub has_node: bool,
 }
 
 impl ServerRecord {
     /// Returns the record of the server that runs. A server of release 0.7 has none.
     pub fn running(data_dir: &Path) -> Option<Self> {
         HeldFile::read(&data_dir.join(RECORD))
-    }
-
-    /// Returns whether this server runs the node, and is no guest.
-    #[doc(hidden)]
-    pub fn has_node(&self, data_dir: &Path) -> bool {
-        presence::read(&root_of(data_dir)).is_some_and(|owner| owner.process == self.process)
     }
 
     /// Writes the record, or replaces the one that this server has written.

@@ -58,7 +58,7 @@ pub(super) fn successor(path: &Path) -> Result<(), CliError> {
 pub(super) fn service(path: &Path, running: &ServerRecord) -> Result<(), CliError> {
     let next = Settings::load(path)?;
     // The successor of a guest is a guest, which needs only the file.
-    if running.has_node(path) {
+    if running.has_node {
         files(&next.config, None)?;
         check_server(&next.config)?;
     }

@@ -63,6 +63,7 @@ impl Record {
     pub(super) fn refresh(&mut self, concord: &Concord, config: &Config) {
         self.own.has_new_program = stamp_of(&self.program) != self.own.program_stamp;
         let node = concord.running_node();
+        self.own.has_node = node.is_some();
         let raised_from = node.as_ref().and_then(|node| node.service().node().raised_from());
         self.own.raised_from = raised_from.map(MachineVersion::get).or(self.own.raised_from);
         let limit = node.and_then(|node| node.service().node().published().view.size().limit_bytes);
