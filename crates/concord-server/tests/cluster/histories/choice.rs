@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use concord_launch::Signal;
 use serde_json::Value;
 
 use super::{Site, await_voters, has, has_yielded, prints, put, text};
@@ -344,6 +345,10 @@ async fn a_new_cluster_keeps_its_directories_beside_a_leftover() {
     let mut site = Site(Cluster::of(6));
     site.form().await;
     put(site.node(1), "old").await;
+    has(site.node(1), "old").await;
+    // Without a quorum, node 1 shows only what its log records as committed. The next write carries that record, and needs node 1.
+    site.node(3).signal(Signal::STOP);
+    put(site.node(1), "later").await;
     site.keep_volumes();
     site.form().await;
     site.start(&[4]);
