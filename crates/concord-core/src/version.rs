@@ -31,7 +31,7 @@ impl MachineVersion {
     /// The version of a state that was never raised.
     pub const BASE: Self = Self(1);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
     /// The first version whose state contains the version itself.
     pub(crate) const KEEPS_VERSION: Self = Self(2);
     /// The first version in which leases survive a stop of the cluster
@@ -53,6 +53,8 @@ impl MachineVersion {
     /// The first version in which a transaction can grant a lease, a timely renewal does not count against a rate, and voters
     /// report full disks.
     pub const TENTH: Self = Self(10);
+    /// The first version in which a cluster records that it is protected, and a new tenant takes no keys unasked.
+    pub const ELEVENTH: Self = Self(11);
 
     /// Wraps a number.
     #[must_use]
@@ -180,6 +182,11 @@ pub const SUPPORTED: &[Features] = &[
         release: Release::new(0, 10, 0),
         what: "a lock over HTTP gets its lease in the same write, timely renewals do not count against the rate of a tenant, \
                the leases of a deleted tenant count for no other, and full disks count by a majority",
+    },
+    Features {
+        version: MachineVersion::ELEVENTH,
+        release: Release::new(0, 12, 0),
+        what: "a protected cluster stays protected, and a new tenant takes existing keys only if it adopts them",
     },
 ];
 
