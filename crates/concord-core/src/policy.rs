@@ -1,7 +1,8 @@
 //! The replicated policy, and the guard that names the principal of a request.
 //!
 //! The policy consists of records under keys. To the store both are opaque bytes, which only `concord-auth`
-//! interprets. The exceptions are [`SharedQuota`](crate::namespace::SharedQuota) and the record of additions.
+//! interprets. The exceptions are [`SharedQuota`](crate::namespace::SharedQuota), the record of additions, and the two records
+//! that require tokens.
 //!
 //! The policy has its own revision. The [`Guard`] of a request contains the policy revision by
 //! which the request was authorized. If the policy has changed since, the state machine rejects the request,
@@ -20,6 +21,11 @@ use crate::codec::reader::Reader;
 use crate::ids::Timestamp;
 use crate::limits::PRINCIPAL_ID_BYTES_MAX;
 use crate::namespace::NamespaceEdit;
+
+/// The key of the record by which all nodes require tokens. A restore never removes it.
+pub const TOKENS_REQUIRED_KEY: &[u8] = b"a";
+/// The key of the record by which nodes without a stated mode require tokens. A restore never removes it.
+pub const PROTECTED_KEY: &[u8] = b"m";
 
 /// A policy record to write or delete.
 #[derive(Clone, PartialEq, Eq)]

@@ -22,7 +22,7 @@ mod secrets;
 use std::net::IpAddr;
 
 use concord_audit::PolicyRequest;
-use concord_auth::{BuiltinRole, HiddenText, NAME_BYTES_MAX, Permissions, Read, without_secrets};
+use concord_auth::{BuiltinRole, HiddenText, NAME_BYTES_MAX, Permissions, Policy, Read, without_secrets};
 use concord_core::{Command, PolicyChange, Revision};
 use concord_kv::access::{Insists, TokenInfo};
 use concord_kv::{Concord, Error, ErrorKind};
@@ -150,7 +150,8 @@ impl Auth for Service {
         let concord = self
             .manager(request.extensions(), "enable authentication".to_owned())
             .await?;
-        if !concord.auth_status().is_required {
+        // A node that requires tokens by its mode says nothing about the other nodes.
+        if !self.node.peek(|view| Policy::of(view).requires_tokens()) {
             let missing = [(ErrorKind::NotFound, EtcdError::RootUserNotFound)];
             concord
                 .user(ROOT)
@@ -181,7 +182,7 @@ impl Auth for Service {
             .await?;
         if concord.service().requires_tokens_itself() {
             return Err(Status::failed_precondition(
-                "etcdserver: authentication is on by the setting `auth.mode` of this node, which no request can change",
+                "etcdserver: authentication is on by the setting `auth.mode` of this or another node, which no request can change",
             ));
         }
         concord

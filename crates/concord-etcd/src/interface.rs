@@ -55,7 +55,11 @@ impl Etcd {
 impl Interface for Etcd {
     fn check(&self, config: &Config) -> Result<(), ConfigError> {
         for place in Place::all(&self.config)? {
-            place.exposure(&self.config).check(place.setting, config)?;
+            let exposure = place.exposure(&self.config);
+            exposure.check(place.setting, config)?;
+            if place.has_services {
+                exposure.check_mode(place.setting, config)?;
+            }
         }
         places::check_member(&self.config)?;
         Limits::check(&self.config.http)?;

@@ -296,6 +296,13 @@ impl Config {
         self
     }
 
+    /// Lets every client that reaches a listener do everything: see [`concord_kv::Config::without_auth`].
+    #[must_use]
+    pub fn without_auth(mut self) -> Self {
+        self.auth = AuthMode::Off;
+        self
+    }
+
     /// Sets the source of the first token.
     #[must_use]
     pub fn root_token(mut self, token: RootToken) -> Self {

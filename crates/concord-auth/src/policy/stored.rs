@@ -23,6 +23,7 @@
 //! l <principal> <id>           version, hash, policy revision that set the password, expires_at
 //! i <hash>                     version, time, hash of a request with an idempotency key, its outcome
 //! a                            version. While it exists, every client needs a token
+//! m                            version. A member has run with `auth.mode = "on"`
 //! g                            the latest revisions that have only added: see `ReadView::policy_addition_mark`
 //! ```
 //!
@@ -33,7 +34,7 @@
 //! A role has version 2 only if it has ranges. A release that does not know them cannot read the record, so it
 //! gives the tokens with this role no rights.
 //!
-//! The records `b` and `q`, and tenants of version 2, are written only from machine version 4 on.
+//! The records `b` and `q`, and tenants of version 2, are written only from machine version 4 on, and `m` from 11 on.
 
 use std::num::NonZeroU64;
 
@@ -189,7 +190,9 @@ pub(super) const PASSWORDS: &[u8] = b"p";
 pub(super) const LOGINS: &[u8] = b"l";
 pub(super) const RECEIPTS: &[u8] = b"i";
 pub(super) const REOPENED: &[u8] = b"v";
-pub(super) const REQUIRED: &[u8] = b"a";
+pub(super) const REQUIRED: &[u8] = concord_core::policy::TOKENS_REQUIRED_KEY;
+/// The key of the record that closes the nodes without a stated mode.
+pub(super) const PROTECTED: &[u8] = concord_core::policy::PROTECTED_KEY;
 
 pub(super) fn keyed(kind: u8, name: &[u8]) -> Bytes {
     [&[kind], name].concat().into()

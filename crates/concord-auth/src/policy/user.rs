@@ -12,6 +12,7 @@
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
+use concord_core::PolicyChange;
 use concord_core::ids::{Millis, Timestamp};
 
 use super::change::{remove, write};
@@ -239,6 +240,19 @@ impl<R: Records> Policy<R> {
             (true, false) => vec![remove(key)],
             (true, true) | (false, false) => Vec::new(),
         }
+    }
+
+    /// Returns whether a member has run with authentication on. Nodes without a stated mode then require tokens too.
+    #[must_use]
+    pub fn is_protected(&self) -> bool {
+        self.records.get(stored::PROTECTED).is_some()
+    }
+
+    /// Returns the change after which [`Policy::is_protected`] holds. Nothing undoes it.
+    #[must_use]
+    pub fn protect(&self) -> PolicyChange {
+        let record = write(Bytes::from_static(stored::PROTECTED), stored::encode_required());
+        PolicyChange::new(self.revision, vec![record])
     }
 
     pub(super) fn stored_password(&self, principal: TokenId) -> Result<Option<StoredPassword>, PolicyError> {

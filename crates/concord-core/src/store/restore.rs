@@ -25,6 +25,7 @@ use crate::limits::{
 };
 use crate::machine::{Machine, Restorer};
 use crate::mutants::mutant;
+use crate::policy::{PROTECTED_KEY, TOKENS_REQUIRED_KEY};
 use crate::record::RecordRef;
 use crate::record::cell::Header;
 use crate::reply::{InvalidRequestReason, Rejection, Reply};
@@ -252,6 +253,8 @@ impl Store {
             state.policy_bytes = old.policy_bytes;
             state.namespaces = old.namespaces;
             state.emptying = old.emptying;
+        } else if state.version.version >= MachineVersion::ELEVENTH {
+            keep_need_for_tokens(&old.policy, state);
         }
         state.policy_revision = policy_revision.saturating_add(1);
         let names = mem::replace(&mut state.idempotency, old.idempotency);
@@ -354,6 +357,19 @@ impl Store {
             }
             self.idempotency.insert(at, name, cell.as_bytes());
             self.state.idempotency.set(name, &cell);
+        }
+    }
+}
+
+/// Adds the records that require tokens to a restored policy, if the replaced one has them.
+fn keep_need_for_tokens(replaced: &Tree, state: &mut State) {
+    for key in [TOKENS_REQUIRED_KEY, PROTECTED_KEY] {
+        if let Some(record) = replaced.get(key)
+            && !state.policy.contains_key(key)
+        {
+            let size = super::mutate::bytes(key.len().saturating_add(record.len()));
+            state.policy_bytes = state.policy_bytes.saturating_add(size);
+            state.policy.set(key, &record);
         }
     }
 }

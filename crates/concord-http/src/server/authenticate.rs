@@ -17,7 +17,6 @@ use crate::extract::app::App;
 use crate::prometheus::HttpStats;
 use crate::routes::login::Visitor;
 use crate::server::intake::Intake;
-use concord_kv::config::AuthMode;
 use concord_kv::interface::Caller;
 use concord_kv::{Concord, Error};
 
@@ -47,9 +46,7 @@ const OPEN_PAGES: [&str; 2] = ["/docs/", "/console/"];
 /// The credentials that the listeners of a node accept.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Proofs {
-    /// The setting of the node. The cluster can require tokens although it is off.
-    auth: AuthMode,
-    /// Whether the listener accepts every request nevertheless.
+    /// Whether the listener accepts every request, although the node requires tokens.
     is_public: bool,
     /// Whether a client certificate is accepted if a request has no token.
     certificates: bool,
@@ -58,9 +55,8 @@ pub(crate) struct Proofs {
 }
 
 impl Proofs {
-    pub(crate) const fn new(auth: AuthMode, certificates: bool, login_ttl: Duration) -> Self {
+    pub(crate) const fn new(certificates: bool, login_ttl: Duration) -> Self {
         Self {
-            auth,
             is_public: false,
             certificates,
             login_ttl,
@@ -140,7 +136,7 @@ impl Authenticator {
     ) -> Result<App, Error> {
         let caller = if self.proofs.is_public {
             Caller::Public
-        } else if self.proofs.auth != AuthMode::On && !self.concord.service().requires_tokens() {
+        } else if !self.concord.service().requires_tokens() {
             Caller::Anonymous
         } else if is_open(path) {
             Caller::Nobody

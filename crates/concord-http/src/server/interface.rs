@@ -136,7 +136,7 @@ impl Bound for Addresses {
         let mut servers: Vec<Box<dyn Server>> = Vec::new();
         let mut stats = None;
         let login_ttl = self.interface.login_ttl.unwrap_or(ETCD_TOKEN_TTL);
-        let proofs = Proofs::new(config.auth, self.interface.auth_by_certificate, login_ttl);
+        let proofs = Proofs::new(self.interface.auth_by_certificate, login_ttl);
         if let (Some(http), Some(reserved)) = (&self.interface.http, self.http) {
             let tls = tls.clone();
             let (server, counted) =
@@ -200,6 +200,7 @@ fn exposure(http: &HttpConfig) -> Exposure<'_> {
 
 fn check_http(http: &HttpConfig, config: &Config) -> Result<(), ConfigError> {
     exposure(http).check("http.listen", config)?;
+    exposure(http).check_mode("http.listen", config)?;
     Limits::check(http)?;
     if http.body_bytes_max < config.value_bytes_max {
         return Err(ConfigError::contradiction(

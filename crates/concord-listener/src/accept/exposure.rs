@@ -41,6 +41,25 @@ impl Exposure<'_> {
         Ok(())
     }
 
+    /// Checks that a listener with access to keys is open to other machines only by a stated choice.
+    ///
+    /// # Errors
+    ///
+    /// Names the choices.
+    pub fn check_mode(self, setting: &'static str, config: &Config) -> Result<(), ConfigError> {
+        let needs_certificates = self.tls.is_some_and(|tls| tls.ca.is_some());
+        if config.auth != AuthMode::Unset || config.is_etcd || needs_certificates || is_loopback(self.listen)
+        {
+            return Ok(());
+        }
+        let reason = format!(
+            "other machines can reach `{setting}` at {}; set `auth.mode = \"on\"` or `profile = \"prod\"` to require \
+             tokens, `{}` to require client certificates, or `auth.mode = \"off\"` to let every client do everything",
+            self.listen, TLS_SETTINGS.ca
+        );
+        Err(ConfigError::missing("auth.mode", reason))
+    }
+
     /// Returns a sentence if other machines can use the listener without authentication or read its traffic. `name` is
     /// the name of the interface.
     pub fn warning(self, name: &str, config: &Config) -> Option<String> {

@@ -81,6 +81,15 @@ pub enum RootToken {
     /// Reads the secret from this file. If the file does not exist, Concord generates a secret and writes it there,
     /// readable by the file's owner only.
     File(PathBuf),
+    /// Generates the secret, and writes it to [`RootToken::SAVED_IN`] in the data directory. Concord never reads that file.
+    #[doc(hidden)]
+    Saved,
+}
+
+impl RootToken {
+    /// The name of the file for [`RootToken::Saved`].
+    #[doc(hidden)]
+    pub const SAVED_IN: &'static str = "root-token";
 }
 
 /// How a node without data becomes a member of a cluster. A node that has data uses this setting only to
@@ -151,6 +160,9 @@ pub struct Config {
     /// Whether this process is `concord serve`. It stands in if the directory has another program.
     #[doc(hidden)]
     pub is_on_demand: bool,
+    /// Whether this process is `concord etcd`. Like etcd, it serves other machines without a stated mode.
+    #[doc(hidden)]
+    pub is_etcd: bool,
     /// Whether the settings are a declaration even if they are defaults: see [`Config::declared()`].
     #[doc(hidden)]
     pub is_declared: bool,
@@ -333,7 +345,7 @@ impl Config {
             profile: Profile::Dev,
             data_dir: data_dir.into(),
             node_id: None,
-            auth: AuthMode::Off,
+            auth: AuthMode::Unset,
             root_token: None,
             recover_root: false,
             shared_leases: false,
@@ -346,6 +358,7 @@ impl Config {
             shared: false,
             stands_in: false,
             is_on_demand: false,
+            is_etcd: false,
             is_declared: false,
             settings_file: None,
             keeps_machine_version: false,
@@ -440,6 +453,14 @@ impl Config {
     #[must_use]
     pub fn with_auth(mut self) -> Self {
         self.auth = AuthMode::On;
+        self
+    }
+
+    /// Lets every client that reaches a listener do everything, also from other machines, and also if the cluster has
+    /// run with authentication.
+    #[must_use]
+    pub fn without_auth(mut self) -> Self {
+        self.auth = AuthMode::Off;
         self
     }
 

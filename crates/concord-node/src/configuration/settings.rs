@@ -17,8 +17,10 @@ pub(crate) use self::s3::S3Config;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AuthMode {
-    /// No authentication, unless the cluster requires it (`etcdctl auth enable`): every client that reaches a listener
-    /// may do everything.
+    /// As [`AuthMode::On`] once any member of the cluster has run with that mode, and until then as [`AuthMode::Off`].
+    /// Listeners for other machines need another mode, or client certificates.
+    Unset,
+    /// No authentication, unless `etcdctl auth enable` has run: every client that reaches a listener may do everything.
     Off,
     /// Each request must carry a token, and gets the rights of that token.
     On,

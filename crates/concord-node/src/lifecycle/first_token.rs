@@ -2,25 +2,30 @@
 //! existing token can administer the cluster. With [`Config::recover_root`], the node creates it in any case.
 //!
 //! The secret is determined before the node starts. A file that cannot be written is therefore reported before a token
-//! with an unknown secret exists. A generated secret is returned to one caller and stored nowhere.
+//! with an unknown secret exists. A generated secret is returned to one caller, or saved just before its token is created.
 
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use concord_auth::policy::{Lifetime, NewToken};
 use concord_auth::token::{ENTROPY_BYTES, Secret, TokenHash, TokenId};
-use concord_auth::{BuiltinRole, Name, Permissions};
+use concord_auth::{BuiltinRole, Name, Permissions, Policy};
 use concord_core::PolicyChange;
 use concord_input::secret::read_credential;
 use concord_input::value::{Origin, clean};
+use concord_raft::ReadConsistency;
 use concord_raft::os::OsDisk;
 use concord_raft::ports::{Disk as _, OpenMode};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::configuration::config::{AuthMode, Config, ConfigError, RootToken};
+use crate::error::{Error, ErrorKind};
+use crate::lifecycle::background::protection;
 use crate::lifecycle::local::WeakNode;
 use crate::limits::BOOTSTRAP_PAUSE;
+use crate::requests::compression::blocking;
 use crate::requests::service::{self, Service};
 
 /// The name of the first token.
@@ -53,8 +58,14 @@ struct Raised {
 #[derive(Debug)]
 pub(crate) struct Root {
     secret: Secret,
-    /// Whether the secret was generated and is not stored in a file.
+    /// Whether the secret was generated at this start.
     is_drawn: bool,
+    /// The file that gets a generated secret, if no caller does.
+    saved_in: Option<PathBuf>,
+    /// Whether that file has this secret.
+    is_saved: bool,
+    /// Whether the node runs with authentication on.
+    is_protecting: bool,
     /// Whether to create the token although others can administer the cluster.
     is_recovery: bool,
 }
@@ -62,17 +73,21 @@ pub(crate) struct Root {
 impl Root {
     /// Determines the secret. Reads or writes the configured file, if there is one.
     pub(crate) fn settle(config: &Config) -> Result<Option<Self>, ConfigError> {
-        if config.auth == AuthMode::Off && !config.recover_root {
+        if config.auth != AuthMode::On && !config.recover_root {
             return Ok(None);
         }
         let (secret, is_drawn) = match &config.root_token {
-            None => (draw()?, true),
+            None | Some(RootToken::Saved) => (draw()?, true),
             Some(RootToken::Given(secret)) => (parse(secret.expose(), GIVEN)?, false),
             Some(RootToken::File(path)) => (in_file(path)?, false),
         };
+        let is_to_save = config.root_token == Some(RootToken::Saved);
         Ok(Some(Self {
             secret,
             is_drawn,
+            saved_in: is_to_save.then(|| config.data_dir.join(RootToken::SAVED_IN)),
+            is_saved: false,
+            is_protecting: config.auth == AuthMode::On,
             is_recovery: config.recover_root,
         }))
     }
@@ -82,7 +97,7 @@ impl Root {
     }
 
     /// Creates the token as soon as the node can, unless another token can administer the cluster.
-    pub(crate) async fn make(self, concord: WeakNode, made: oneshot::Sender<Option<Secret>>) {
+    pub(crate) async fn make(mut self, concord: WeakNode, made: oneshot::Sender<Option<Secret>>) {
         loop {
             let Some(concord) = concord.upgrade() else { return };
             match self.attempt(concord.service()).await {
@@ -90,6 +105,7 @@ impl Root {
                     if let Some(raised) = raised {
                         self.warn_of(&raised);
                     }
+                    self.report_file(is_made);
                     concord.running().root_is_there();
                     if !is_made && !self.is_drawn {
                         tracing::warn!(
@@ -98,7 +114,7 @@ impl Root {
                              the token that the cluster was created with"
                         );
                     }
-                    let shown = is_made && self.is_drawn;
+                    let shown = is_made && self.is_drawn && self.saved_in.is_none();
                     // Fails only if the caller that waited for the secret has gone. The secret is then lost.
                     let _ = made.send(shown.then_some(self.secret));
                     return;
@@ -131,8 +147,39 @@ impl Root {
         }
     }
 
+    /// Names the file with the secret, or removes it if another node has created the first token meanwhile.
+    fn report_file(&self, is_made: bool) {
+        let Some(path) = self.saved_in.as_ref().filter(|_| self.is_saved) else {
+            return;
+        };
+        if is_made {
+            tracing::info!(file = %path.display(), "the root token is in this file: keep it safe, and delete the file");
+        } else if let Err(error) = fs::remove_file(path) {
+            tracing::warn!(file = %path.display(), %error, "cannot remove this file, whose secret is no token");
+        }
+    }
+
     /// Tries to create the token once.
-    async fn attempt(&self, service: &Service) -> Result<Attempt, crate::error::Error> {
+    async fn attempt(&mut self, service: &Service) -> Result<Attempt, Error> {
+        if self.is_protecting {
+            // First, so that a node which reports its first token has protected its cluster.
+            protection::record(service).await?;
+        }
+        if let Some(path) = self.saved_in.clone().filter(|_| !self.is_saved) {
+            // The file may have the token of an earlier start, which must stay.
+            if !self.is_recovery && has_administrator(service).await? {
+                return Ok(Attempt {
+                    is_made: false,
+                    raised: None,
+                });
+            }
+            save(path, self.secret.clone()).await?;
+            self.is_saved = true;
+        }
+        self.create(service).await
+    }
+
+    async fn create(&self, service: &Service) -> Result<Attempt, Error> {
         let hash = self.secret.hash();
         let (attempt, _) = service
             .change_policy(
@@ -189,6 +236,31 @@ impl Root {
     }
 }
 
+async fn has_administrator(service: &Service) -> Result<bool, Error> {
+    let deadline = Instant::now() + PATIENCE;
+    let latest = service.node().read(ReadConsistency::Leader, deadline).await?;
+    Ok(Policy::of(&latest.view).has_administrator(service.present(&latest.view))?)
+}
+
+/// Replaces the file with a generated secret, atomically and durably. Pauses after a failure, which it logs.
+async fn save(path: PathBuf, secret: Secret) -> Result<(), Error> {
+    let file = path.display().to_string();
+    let replace = move || {
+        let temporary = path.with_extension("tmp");
+        // An interrupted write may have left it.
+        drop(fs::remove_file(&temporary));
+        write(&temporary, &secret)?;
+        fs::rename(&temporary, &path)?;
+        OsDisk.sync_dir(path.parent().unwrap_or(Path::new(".")))
+    };
+    let Err(error) = blocking(replace).await? else {
+        return Ok(());
+    };
+    tracing::error!(file, %error, "cannot write the root token, so the node does not create it yet");
+    tokio::time::sleep(PATIENCE).await;
+    Err(Error::new(ErrorKind::NotReady, "the root token is not saved"))
+}
+
 /// Checks that the configured secret is a valid token, and that the configured file contains one or can be created.
 /// Writes nothing.
 ///
@@ -196,11 +268,11 @@ impl Root {
 ///
 /// Names the invalid setting.
 pub fn check(config: &Config) -> Result<(), ConfigError> {
-    if config.auth == AuthMode::Off && !config.recover_root {
+    if config.auth != AuthMode::On && !config.recover_root {
         return Ok(());
     }
     let path = match &config.root_token {
-        None => return Ok(()),
+        None | Some(RootToken::Saved) => return Ok(()),
         Some(RootToken::Given(secret)) => return parse(secret.expose(), GIVEN).map(|_| ()),
         Some(RootToken::File(path)) => path,
     };

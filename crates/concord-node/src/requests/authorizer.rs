@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Whether a client needs a token at all is decided here, too: by the setting of this node, and by the policy, which
-//! can require tokens on all nodes.
+//! can require tokens on all nodes, or on those without a stated mode.
 //!
 //! Each operation looks its caller up again, by the policy of the view that the operation reads. A revoked right
 //! therefore ends with the next view. Not here: the rights that each request needs (`concord_auth`), and the execution
@@ -285,9 +285,13 @@ impl Authorizer {
         Arc::clone(&self.uses)
     }
 
-    /// Returns the setting of this node.
-    pub(crate) const fn mode(&self) -> AuthMode {
-        self.mode
+    /// Whether the mode of this node requires tokens, as it is stated or as it follows from the policy of a view.
+    pub(crate) fn is_mode_on(&self, view: &ReadView) -> bool {
+        match self.mode {
+            AuthMode::On => true,
+            AuthMode::Off => false,
+            AuthMode::Unset => Policy::of(view).is_protected(),
+        }
     }
 
     /// Whether clients need a token by the policy of a view.
@@ -300,7 +304,7 @@ impl Authorizer {
         if known >> 1 == revision {
             return known & 1 == 1;
         }
-        let is_required = Policy::of(view).requires_tokens();
+        let is_required = self.is_mode_on(view) || Policy::of(view).requires_tokens();
         self.required
             .store(revision << 1 | u64::from(is_required), Ordering::Relaxed);
         is_required
@@ -391,10 +395,13 @@ impl Authorizer {
     }
 
     /// Returns whether the caller could make a request if the policy of this view were in force, such as that of a
-    /// backup. It bypasses the caches, which know a policy only by its revision.
+    /// backup. It bypasses the caches, which know a policy only by its revision. A need for tokens outlasts a restore.
     pub(crate) fn would_allow(&self, caller: &Caller, request: impl Request, view: &ReadView) -> bool {
-        let (policy, now) = (Policy::of(view), self.present(&self.views.load().view));
-        let is_open = self.mode != AuthMode::On && !policy.requires_tokens();
+        let latest = self.views.load();
+        let policy = Policy::of(view);
+        let now = self.present(&latest.view);
+        let is_open =
+            !self.requires_tokens(&latest.view) && !self.is_mode_on(view) && !policy.requires_tokens();
         let known = match caller {
             Caller::Embedder | Caller::Public => return true,
             Caller::Anonymous | Caller::Certificate(_) if is_open => return true,

@@ -74,6 +74,7 @@ impl Plan {
             .retain(|(name, _)| name != "CONCORD_DATA_DIR" && (has_http || name != "CONCORD_HTTP_LISTEN"));
         let mut loader = Loader::new().defaults(translation.defaults);
         loader.skips_certificates = self_signed::is_used(given);
+        loader.is_etcd = true;
         let is_file = |(name, path): &&(String, String)| name == "CONCORD_CONFIG" && !path.is_empty();
         if let Some((_, path)) = variables.iter().find(is_file) {
             loader = loader.file(path);

@@ -27,7 +27,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use self::reload::{Load, SetFilter, Settings};
 use self::systemd::Systemd;
 use super::config;
-use crate::config::LoggingConfig;
+use crate::config::{LoggingConfig, RootToken};
 use crate::os::{self, Hangups, StopSignals};
 use crate::{Concord, Config, Error, Loaded, LogFormat};
 
@@ -69,6 +69,10 @@ pub(super) fn run_with(
     let mut config = loaded.config.clone();
     let format = config.logging.format;
     prepare(&mut config).map_err(|error| announce::failure(error, format))?;
+    // Any other output ends in a log, which more people can read.
+    if !std::io::stdout().is_terminal() {
+        config.root_token.get_or_insert(RootToken::Saved);
+    }
     if cfg!(debug_assertions) {
         tracing::info!(
             "this program was built without optimization, so it is slow; `--release` optimizes it"

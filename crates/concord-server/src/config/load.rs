@@ -57,6 +57,8 @@ pub struct Loader {
     overrides: Overrides,
     /// Whether the certificate files are not read, because the start creates them.
     pub(crate) skips_certificates: bool,
+    /// Whether the settings are those of `concord etcd`.
+    pub(crate) is_etcd: bool,
 }
 
 /// A configuration with the source of each setting.
@@ -110,10 +112,11 @@ impl Loader {
     /// The first error, with the source of the setting. The node has not started.
     pub fn load(self) -> Result<Loaded, ConfigError> {
         let skips_certificates = self.skips_certificates;
+        let is_etcd = self.is_etcd;
         let (layers, errors) = self.layers();
         match errors.into_iter().next() {
             Some(error) => Err(error),
-            None => finish(&layers, skips_certificates),
+            None => finish(&layers, skips_certificates, is_etcd),
         }
     }
 
@@ -127,7 +130,7 @@ impl Loader {
         let (layers, mut errors) = self.layers();
         errors.extend(layers.unreadable_files());
         match errors.is_empty() {
-            true => finish(&layers, false).map_err(|error| vec![error]),
+            true => finish(&layers, false, false).map_err(|error| vec![error]),
             false => Err(errors),
         }
     }
@@ -158,9 +161,10 @@ impl Loader {
 }
 
 /// Builds and validates the configuration.
-fn finish(layers: &Layers, skips_certificates: bool) -> Result<Loaded, ConfigError> {
+fn finish(layers: &Layers, skips_certificates: bool, is_etcd: bool) -> Result<Loaded, ConfigError> {
     let sources = layers.sources();
-    let loaded = layers.build().and_then(|values| {
+    let loaded = layers.build().and_then(|mut values| {
+        values.node.is_etcd = is_etcd;
         let warnings = layers.warnings(&values);
         let config = Config::from_values(values);
         let node = concord_kv::Config::from(config.clone());

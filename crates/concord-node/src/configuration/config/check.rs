@@ -6,7 +6,7 @@ use concord_core::ids::NodeId;
 use concord_core::value::PACKING_LEVELS;
 
 use super::tls;
-use super::{AuditConfig, AuditKeyMode, AuthMode, Config, PeerConfig, Profile, Secret, Start};
+use super::{AuditConfig, AuditKeyMode, AuthMode, Config, PeerConfig, Profile, RootToken, Secret, Start};
 use crate::configuration::settings::ConfigError;
 use crate::limits;
 
@@ -20,6 +20,7 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
     if !concord_auth::BCRYPT_COSTS.contains(&config.bcrypt_cost) {
         return Err(ConfigError::invalid("auth.bcrypt_cost", "must be from 4 to 16"));
     }
+    check_root_token_has_mode(config)?;
     if config.data_dir.as_os_str().is_empty() {
         return Err(ConfigError::invalid("data_dir", "must not be empty"));
     }
@@ -80,6 +81,21 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
         .interfaces
         .iter()
         .try_for_each(|interface| interface.check(config))
+}
+
+/// An operator who configures a root token expects that the node requires tokens.
+fn check_root_token_has_mode(config: &Config) -> Result<(), ConfigError> {
+    if has_unused_root_token(config) && config.auth == AuthMode::Unset && !config.is_etcd {
+        let reason = "a root token is configured, but that alone requires no token from clients; set `auth.mode = \"on\"` or \
+                      `profile = \"prod\"`, or set `auth.mode = \"off\"` to let every client do everything";
+        return Err(ConfigError::missing("auth.mode", reason));
+    }
+    Ok(())
+}
+
+fn has_unused_root_token(config: &Config) -> bool {
+    let is_configured = matches!(config.root_token, Some(RootToken::Given(_) | RootToken::File(_)));
+    is_configured && config.auth != AuthMode::On && !config.recover_root
 }
 
 fn check_resources(config: &Config) -> Result<(), ConfigError> {
@@ -271,6 +287,12 @@ fn check_peers(config: &Config, peers: &PeerConfig) -> Result<(), ConfigError> {
         Some(_) => Ok(()),
         // Gossip has no certificates.
         None if !peers.secret_required && peers.gossip.is_none() => Ok(()),
+        None if config.auth == AuthMode::On && peers.secret_required && is_local(peers) => {
+            let reason = "`auth.mode` is \"on\", but every program on this machine could join as a peer and read all data; \
+                          set the same secret of 16 bytes or more on every node of the cluster (or a file with it: \
+                          peers.secret_file), or set `peers.secret_required = false`";
+            Err(ConfigError::missing("peers.secret", reason))
+        }
         None if profile == Profile::Dev && is_local(peers) => Ok(()),
         None => {
             let reason = "other machines can reach the peer listener; set the same secret of 16 bytes or \
@@ -332,13 +354,10 @@ fn missing_seed(peers: &PeerConfig) -> Option<String> {
     }
 }
 
-/// Warns of a root token that the node does not use, because the operator may think that the node requires tokens.
-///
-/// This is not an error, because 0.1.0 accepts these settings.
+/// Warns of a root token that the node does not use.
 fn unused_root_token(config: &Config) -> Option<String> {
-    let is_unused = config.root_token.is_some() && config.auth == AuthMode::Off && !config.recover_root;
-    is_unused.then(|| {
-        "the configured root token has no effect, because auth.mode is \"off\": set auth.mode = \"on\" to \
+    has_unused_root_token(config).then(|| {
+        "the configured root token has no effect, because auth.mode is not \"on\": set auth.mode = \"on\" to \
          require a token from clients"
             .to_owned()
     })
@@ -385,7 +404,7 @@ pub(crate) fn peer_secret(peers: &PeerConfig) -> Secret {
     peers.secret.clone().unwrap_or_else(|| Secret::new(DEV_SECRET))
 }
 
-/// Whether all peers run on this machine. A secret then adds no protection.
+/// Whether all peers run on this machine. Without authentication, a secret then adds no protection.
 fn is_local(peers: &PeerConfig) -> bool {
     let others: &[String] = match &peers.start {
         Start::Alone | Start::Wait | Start::Discover => &[],

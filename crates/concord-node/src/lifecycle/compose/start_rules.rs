@@ -13,7 +13,7 @@ use concord_raft::offline::SurvivorFacts;
 use concord_raft::{Node, StartError, StartMode, StopReason};
 use futures::future::{BoxFuture, FutureExt as _};
 
-use crate::configuration::config::{Config, ConfigError, Start, peer_tls};
+use crate::configuration::config::{AuthMode, Config, ConfigError, Start, peer_tls};
 use crate::lifecycle::local::running::Running;
 use crate::surroundings::{Step, Surroundings};
 
@@ -76,16 +76,27 @@ pub(super) fn prepare(config: &Config, node: &Node<Store>, gossip: Option<&Gossi
         node.stay_learner();
     }
     node.prepare(mode(config, node, gossip), has_writes);
-    node.require_tokens_by(|view| Policy::of(view).requires_tokens());
+    node.require_tokens_by(match config.auth {
+        AuthMode::Off => |view| Policy::of(view).requires_tokens(),
+        AuthMode::On | AuthMode::Unset => |view| {
+            let policy = Policy::of(view);
+            policy.requires_tokens() || policy.is_protected()
+        },
+    });
 }
 
-/// Returns whether a store has more than a node writes by itself: settings, records of members and the first token.
+/// Returns whether a store has more than a node writes by itself: settings, records of members, the first token and the
+/// record that it is protected.
 pub(crate) fn has_writes(view: &ReadView) -> bool {
+    view.restore().is_some() || has_content(view)
+}
+
+/// Does the same, but ignores a restore that has not ended.
+pub(crate) fn has_content(view: &ReadView) -> bool {
     let policy = Policy::of(view);
     let is_unused = view.revision() <= Revision::EMPTY
         && view.is_vacant()
         && view.subscriptions().next().is_none()
-        && view.restore().is_none()
         && !policy.requires_tokens()
         && policy.role_names().is_ok_and(|roles| roles.is_empty())
         && policy.tenants(None, 1).is_ok_and(|tenants| tenants.is_empty())

@@ -27,7 +27,6 @@ use tokio::time::{Instant, timeout_at};
 pub(super) use self::passwords::Passwords;
 use self::passwords::{LoginResult, Source, Verdict};
 use super::{FRESH, Service, random};
-use crate::configuration::settings::AuthMode;
 use crate::error::{Error, ErrorKind};
 use crate::requests::authorizer::{Caller, later, unauthorized};
 use crate::requests::compression::CompressionMode;
@@ -53,9 +52,9 @@ impl Service {
         self.views.peek(|latest| latest.view.policy_revision())
     }
 
-    /// Returns whether this node requires tokens by its own setting.
+    /// Returns whether this node requires tokens by its mode, which no request can change.
     pub fn requires_tokens_itself(&self) -> bool {
-        self.authorizer.mode() == AuthMode::On
+        self.views.peek(|latest| self.authorizer.is_mode_on(&latest.view))
     }
 
     /// Authenticates the caller of a request, and returns the one that the rest of the request acts for.

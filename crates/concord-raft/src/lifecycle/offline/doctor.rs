@@ -232,7 +232,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
 }
 
 /// The names that a data directory may have.
-const OURS: [&str; 33] = [
+const OURS: [&str; 34] = [
     LOCK,
     IDENTITY,
     RESTORING,
@@ -255,6 +255,7 @@ const OURS: [&str; 33] = [
     "audit",
     "backups",
     "lost+found",
+    "root-token",
     // Of processes that share the directory.
     "program.json",
     "running.json",

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use concord_cli::CliError;
 use concord_http::HttpConfig;
 use concord_kv::Config;
+use concord_kv::config::RootToken;
 use concord_kv::interface::directory::{SettingsFile, settings_id};
 
 use crate::{Loaded, Loader, Overrides};
@@ -33,6 +34,7 @@ impl Settings {
         // Even an empty file is a declaration.
         config.is_declared = id.is_some();
         config.settings_file = id.map(|id| Arc::new(SettingsFile::new(config.clone(), id, true)));
+        config.root_token.get_or_insert(RootToken::Saved);
         Ok(Self { loaded, config, http })
     }
 

@@ -32,7 +32,7 @@ pub(super) fn addresses(concord: &Concord, data_dir: &str, format: LogFormat) ->
     say(&lines, format)
 }
 
-/// Prints the first token, if this node has just created it.
+/// Prints the first token, if this node has just created it and has saved it nowhere.
 pub(super) async fn root(concord: Concord, format: LogFormat) {
     let Some(secret) = concord.root_token().await else {
         return;

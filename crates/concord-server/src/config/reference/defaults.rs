@@ -11,7 +11,8 @@ use crate::config::file;
 #[rustfmt::skip]
 const DESCRIBED: &[(&str, &str)] = &[
     ("node_id", "chosen at random on the first start"),
-    ("auth.root_token_file", "none: the token is `CONCORD_ROOT_TOKEN`, or else a random one that is printed once"),
+    ("auth.mode", "none: [the cluster decides](../operations/security.md#modes)"),
+    ("auth.root_token_file", "none: the token is `CONCORD_ROOT_TOKEN`, or else [a random one](../operations/security.md#the-root-token)"),
     ("http.drain", "none: the node closes its ports at once"),
     ("http.in_flight_bytes_max", "a sixth of the node's memory, from 32 MiB to 2 GiB"),
     ("http.allowed_hosts", "no other name on a loopback address; any name on other addresses"),

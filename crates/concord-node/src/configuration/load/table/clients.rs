@@ -20,7 +20,7 @@ rows! {
         "let other processes of this machine, and `concord --dir`, use the data directory at the same time";
 
     "auth.mode": choice<AuthMode> => (node.auth),
-        "`on`: each request needs a token, which determines its permissions. `off`: every client that reaches a listener may do everything, unless the cluster requires tokens";
+        "`on`: each request needs a token, which determines its permissions. `off`: every client that reaches a listener may do everything, unless `etcdctl auth enable` has run";
     "auth.root_token_file": path, shown as root_token_file,
         "file with the root token; the first start reads it, or creates it if it does not exist";
     "auth.recover_root": boolean => (node.recover_root),
@@ -121,7 +121,7 @@ rows! {
 fn root_token_file(values: &Values) -> Option<Raw> {
     match values.node.root_token.as_ref()? {
         RootToken::File(path) => path.shown(),
-        RootToken::Given(_) => None,
+        RootToken::Given(_) | RootToken::Saved => None,
     }
 }
 
