@@ -196,8 +196,7 @@ impl<R: Records> Policy<R> {
     /// Deletes an ACL of a role. The ACL of a range is found by its text, such as `[a, c)`.
     ///
     /// The last ACL cannot be deleted: a role without ACLs applies to every key, and a deletion must never
-    /// grant more. Delete the role instead, or set the permissions of its ACL to none. Built-in roles are the
-    /// exception: they cannot be deleted, so they return to their original state.
+    /// grant more. To widen a role, give it an ACL with the pattern `*`.
     ///
     /// # Errors
     ///
@@ -210,21 +209,27 @@ impl<R: Records> Policy<R> {
                 format!("{pattern} of role {role}"),
             ));
         };
-        if stored.acls.len() == 1 && !takes_acls(role) {
-            return Err(PolicyError::Protected {
-                name: format!("role {role}"),
-                reason: "without its last ACL it would apply to every key; \
-                         delete the role, or set the ACL to none",
-            });
+        if stored.acls.len() == 1 {
+            let reason = match takes_acls(role) {
+                true => {
+                    "without its last ACL it would apply to every key; to widen it, set an ACL with the pattern `*`, \
+                         or to close it, set this ACL to none"
+                }
+                false => {
+                    "without its last ACL it would apply to every key; to widen it, set an ACL with the pattern `*`, \
+                          or to close it, set this ACL to none or delete the role"
+                }
+            };
+            let name = format!("role {role}");
+            return Err(PolicyError::Protected { name, reason });
         }
         stored.acls.remove(place);
         let mut totals = self.totals()?;
         totals.acls = totals.acls.saturating_sub(1);
-        let edit = Edit {
-            key: stored::role_key(role),
-            record: (!stored.acls.is_empty()).then(|| stored.encode()),
-        };
-        Ok(vec![write_totals(totals), edit])
+        Ok(vec![
+            write_totals(totals),
+            write(stored::role_key(role), stored.encode()),
+        ])
     }
 
     /// Returns a role whose ACLs can be changed.
