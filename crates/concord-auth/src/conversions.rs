@@ -26,6 +26,12 @@ impl From<PolicyError> for Error {
             PolicyError::NotFound { .. } => ErrorKind::NotFound,
             PolicyError::Exists { .. } => ErrorKind::AlreadyExists,
             PolicyError::Name(_) | PolicyError::Expired { .. } => ErrorKind::InvalidRequest,
+            PolicyError::HasKeys { .. } => {
+                return Self::invalid_request(message).with("reason", "has_keys".to_owned());
+            }
+            PolicyError::Restoring => {
+                return Self::invalid_request(message).with("reason", "restoring".to_owned());
+            }
             PolicyError::Protected { .. } => ErrorKind::Forbidden,
             PolicyError::Limit { what, limit } => {
                 return Self::new(ErrorKind::QuotaExceeded, message)

@@ -101,6 +101,7 @@ fn main() {
         namespace: Bytes::from_static(b"acme"),
         quota,
         delete_keys: false,
+        needs_empty: false,
     };
     let limited = if mode == Mode::Plain {
         Vec::new()

@@ -48,6 +48,9 @@ pub struct NamespaceEdit {
     /// Whether to delete all its keys. Each batch from this one on deletes a bounded number of them at one
     /// revision. Until all are deleted, the namespace accepts no writes, and readers see the remaining keys.
     pub delete_keys: bool,
+    /// Whether the change is rejected if the namespace has keys, or while a restore may bring some. Needs machine
+    /// version 11.
+    pub needs_empty: bool,
 }
 
 /// The quota and status of a namespace.

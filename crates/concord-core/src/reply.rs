@@ -554,6 +554,11 @@ pub enum InvalidRequestReason {
     /// The namespace for a quota is empty or too long, or contains a `:`.
     #[error("namespace must be 1 to {} bytes without a `:`", crate::limits::KEY_BYTES_MAX - 1)]
     Namespace,
+    /// The namespace for a new tenant has keys, or a running restore may bring some.
+    #[error(
+        "the namespace of the new tenant has keys, or a restore is running: choose another id, or adopt the keys"
+    )]
+    NamespaceInUse,
     /// A setting is zero or beyond the limit of the state machine.
     #[error(
         "a setting is out of range: each must be at least 1, and value_bytes_max at most {}",

@@ -38,6 +38,19 @@ pub enum PolicyError {
         /// The name or id of the object.
         name: String,
     },
+    /// The namespace of a new tenant has keys, which the caller does not adopt.
+    #[error(
+        "keys with the prefix `{id}:` exist, and would belong to the new tenant: choose another id, delete them, or adopt them"
+    )]
+    HasKeys {
+        /// The id of the tenant.
+        id: String,
+    },
+    /// A restore is running, which may bring keys into the namespace of a new tenant.
+    #[error(
+        "a restore is running, which may bring keys with the prefix of the new tenant: try again when it has ended"
+    )]
+    Restoring,
     /// The text is not a valid name.
     #[error(transparent)]
     Name(#[from] InvalidName),

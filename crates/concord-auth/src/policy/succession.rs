@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::limits::POLICY_EDITS_MAX;
-use concord_core::{PolicyChange, ReadView};
+use concord_core::version::MachineVersion;
+use concord_core::{KeyRange, PolicyChange, ReadView};
 use sha2::{Digest as _, Sha256};
 
 use super::change::{remove, write};
@@ -62,6 +63,35 @@ impl Policy<&ReadView> {
     #[must_use]
     pub fn mark_birth(&self, id: &TenantId, random: u64) -> Edit {
         write(nonce_key(id), stored::encode_nonce(random))
+    }
+
+    /// Makes the change that creates a tenant give it no keys of others, and none of their earlier values.
+    ///
+    /// # Errors
+    ///
+    /// If its namespace has keys, or a restore is running.
+    #[doc(hidden)]
+    pub fn require_empty(&self, id: &TenantId, change: &mut PolicyChange) -> Result<(), PolicyError> {
+        let view = self.records;
+        if view.usage(id.namespace()).keys > 0 {
+            return Err(PolicyError::HasKeys { id: id.to_string() });
+        }
+        if view.restore().is_some() {
+            return Err(PolicyError::Restoring);
+        }
+        if view.version().version >= MachineVersion::ELEVENTH {
+            change
+                .namespaces
+                .iter_mut()
+                .for_each(|edit| edit.needs_empty = true);
+        }
+        // Beyond the compaction, only the archive knows whether the namespace has had keys.
+        let removed = || view.removed(&KeyRange::prefix(format!("{id}:")), None, None, 1);
+        if view.compact_revision() > Revision::EMPTY || !removed().is_ok_and(|page| page.keys.is_empty()) {
+            let now = stored::encode_revision(view.revision());
+            change.edits.push(write(first_revision_key(id), now));
+        }
+        Ok(())
     }
 
     /// Returns the edit that lets the past of a tenant begin now, if its id was used before. Add it to the change that
@@ -138,6 +168,19 @@ impl<R: Records> Policy<R> {
                 births.insert(tenant.id, birth);
             }
         }
+    }
+
+    /// Returns the tenants of this policy that a restored state lacks, although it has keys in their namespaces.
+    ///
+    /// # Errors
+    ///
+    /// If a record cannot be read.
+    #[doc(hidden)]
+    pub fn tenants_over_keys(&self, restored: &ReadView) -> Result<Vec<TenantId>, PolicyError> {
+        let theirs = Policy::of(restored).births()?;
+        let mut ours = self.births()?;
+        ours.retain(|id, _| !theirs.contains_key(id) && restored.usage(id.namespace()).keys > 0);
+        Ok(ours.into_keys().collect())
     }
 
     /// Returns the ids that belong to one tenant in this policy, and to another in the restored one.

@@ -121,6 +121,7 @@ impl TenantId {
             namespace: self.namespace().to_vec().into(),
             quota,
             delete_keys,
+            needs_empty: false,
         }
     }
 }
@@ -194,7 +195,7 @@ impl<R: Records> Policy<R> {
     }
 
     /// Creates a tenant with its role, its ACL and its quota. Keys that already exist in its namespace belong
-    /// to it.
+    /// to it, unless [`Policy::require_empty`] prevents that.
     ///
     /// # Errors
     ///
@@ -260,7 +261,7 @@ impl<R: Records> Policy<R> {
     }
 
     /// Deletes a tenant with its role, its ACL and its quota. With `delete_keys`, its keys are deleted too.
-    /// Otherwise they remain for administrators and for a later tenant with the same id. Tokens keep their
+    /// Otherwise they remain for administrators, and for a later tenant that adopts them. Tokens keep their
     /// other roles and permissions.
     ///
     /// # Errors

@@ -126,6 +126,9 @@ pub(crate) struct CreateTenantArgs {
     /// The pattern of the tenant's keys. It must be ID:*, which is also the default.
     #[arg(long, value_name = "PATTERN")]
     pub(crate) namespace: Option<String>,
+    /// Give the tenant the keys that already start with its id and a colon. Without it, such keys prevent its creation.
+    #[arg(long)]
+    pub(crate) adopt_keys: bool,
     #[command(flatten)]
     pub(crate) quota: QuotaArgs,
     #[command(flatten)]

@@ -43,6 +43,7 @@ const FOURTH: u8 = MachineVersion::FOURTH.get();
 const FIFTH: u8 = MachineVersion::FIFTH.get();
 const SIXTH: u8 = MachineVersion::SIXTH.get();
 const TENTH: u8 = MachineVersion::TENTH.get();
+const ELEVENTH: u8 = MachineVersion::ELEVENTH.get();
 
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
@@ -436,7 +437,7 @@ impl Command {
                 filter: Filter::decode(reader, bytes)?,
             },
             IDEMPOTENT => idempotent(reader, bytes, machine)?,
-            EDIT_POLICY => policy::decode_edit(reader, bytes)?,
+            EDIT_POLICY => policy::decode_edit(reader, bytes, version)?,
             GUARDED => policy::decode_guarded(bytes, reader, machine)?,
             RESTORE_BEGIN..=RESTORE_ABORT => restore::decode(code, reader, bytes)?,
             UNDO => undo::decode(reader, bytes)?,
@@ -457,6 +458,7 @@ fn kind(reader: &mut Reader<'_>, machine: MachineVersion) -> Result<(u8, u8), Co
     if since(code) == Some(MachineVersion::new(version))
         || version == FOURTH && can_read_json
         || version == SIXTH && code == CREATE_INDEX
+        || version == ELEVENTH && code == EDIT_POLICY
     {
         Ok((version, code))
     } else {

@@ -88,6 +88,9 @@ impl From<Rejection> for Error {
             }
             Rejection::RateLimited { retry_after_ms } => error.with(RETRY_AFTER_MS, retry_after_ms),
             Rejection::WriteForgotten => error.with("reason", "forgotten".to_owned()),
+            Rejection::InvalidRequest {
+                reason: crate::reply::InvalidRequestReason::NamespaceInUse,
+            } => error.with("reason", "has_keys".to_owned()),
             // The outer message names the part, the inner error the reason.
             Rejection::InPart { part, index, cause } => {
                 let message = error.message().to_owned();

@@ -154,6 +154,14 @@ impl Store {
             let reason = InvalidRequestReason::Namespace;
             return Err(Rejection::InvalidRequest { reason });
         }
+        let is_in_use = |edit: &NamespaceEdit| {
+            let prefix = [&edit.namespace[..], b":"].concat();
+            self.state.staged.is_some() || self.state.live.prefix(&prefix).next().is_some()
+        };
+        if edits.iter().any(|edit| edit.needs_empty && is_in_use(edit)) {
+            let reason = InvalidRequestReason::NamespaceInUse;
+            return Err(Rejection::InvalidRequest { reason });
+        }
         let is_new = |edit: &&NamespaceEdit| !self.state.namespaces.contains_key(&edit.namespace);
         let fresh = edits.iter().filter(is_new).count();
         if fresh > 0 && self.state.namespaces.len().saturating_add(fresh) > NAMESPACES_MAX {

@@ -18,12 +18,14 @@ pub(crate) fn arb_policy(command: BoxedStrategy<Command>) -> BoxedStrategy<Comma
             max_ops_per_sec,
         }
     });
-    let namespace =
-        (bytes(0..5), quota, any::<bool>()).prop_map(|(namespace, quota, delete_keys)| NamespaceEdit {
+    let namespace = (bytes(0..5), quota, any::<bool>(), any::<bool>()).prop_map(
+        |(namespace, quota, delete_keys, needs_empty)| NamespaceEdit {
             namespace,
             quota,
             delete_keys,
-        });
+            needs_empty,
+        },
+    );
     let change = (limit(), vec(edit, 0..4), vec(namespace, 0..3))
         .prop_map(|(expected, edits, namespaces)| {
             Command::EditPolicy(PolicyChange {

@@ -29,11 +29,13 @@ fn namespaces() -> Vec<NamespaceEdit> {
             namespace: Bytes::from_static(b"acme"),
             quota,
             delete_keys: false,
+            needs_empty: false,
         },
         NamespaceEdit {
             namespace: Bytes::from_static(b"gone"),
             quota: NamespaceQuota::UNLIMITED,
             delete_keys: true,
+            needs_empty: false,
         },
     ]
 }

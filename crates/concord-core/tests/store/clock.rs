@@ -173,6 +173,7 @@ fn from_tomorrow() -> Log {
         namespace,
         quota,
         delete_keys: false,
+        needs_empty: false,
     };
     log.run(Command::EditPolicy(
         PolicyChange::new(0, Vec::new()).with_namespaces(vec![edit]),

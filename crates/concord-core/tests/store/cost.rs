@@ -95,6 +95,7 @@ fn a_quota_asks_for_next_to_no_memory() {
         namespace: "k".into(),
         quota,
         delete_keys: false,
+        needs_empty: false,
     };
     let change = PolicyChange::new(0, Vec::new()).with_namespaces(vec![edit]);
     log.run(Command::EditPolicy(change));

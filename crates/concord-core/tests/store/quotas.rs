@@ -37,6 +37,7 @@ fn edit(namespace: &'static str, quota: NamespaceQuota, delete_keys: bool) -> Na
         namespace: Bytes::from(namespace),
         quota,
         delete_keys,
+        needs_empty: false,
     }
 }
 

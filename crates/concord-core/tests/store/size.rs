@@ -406,6 +406,7 @@ fn with_tenant(version: MachineVersion, quota_bytes: u64) -> Log {
             ..NamespaceQuota::UNLIMITED
         },
         delete_keys: false,
+        needs_empty: false,
     };
     let change = PolicyChange::new(log.view().policy_revision(), Vec::new()).with_namespaces(vec![edit]);
     log.run(Command::EditPolicy(change)).into_result().unwrap();

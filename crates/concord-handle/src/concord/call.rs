@@ -200,11 +200,13 @@ calls! { local:
     52 Reads tenant_report(id: String) -> Tenant
         = later!(local.tenant_report(&id));
     53 Keyed create_tenant(id: String, name: Option<String>, quota: Quota, shared: SharedQuota) -> Revision
-        = later!(local.create_tenant(id, name, quota, shared));
+        = later!(local.create_tenant(id, name, quota, shared, false));
     54 Keyed update_tenant(id: String, change: QuotaChange, shared: SharedQuota) -> Revision
         = later!(local.update_tenant(id, change, shared));
     55 Keyed delete_tenant(id: String, delete_keys: bool) -> Revision
         = later!(local.delete_tenant(id, delete_keys));
+    56 Keyed create_adopting_tenant(id: String, name: Option<String>, quota: Quota, shared: SharedQuota) -> Revision
+        = later!(local.create_tenant(id, name, quota, shared, true));
 
     60 Reads ready() -> ()
         = later!(local.wait_until_ready(Duration::ZERO));

@@ -142,12 +142,12 @@ impl Concord {
 }
 
 impl<'a> Tenants<'a> {
-    /// Creates a tenant with its role and its quotas. The default quotas are [`Quota::INITIAL`]. Keys that already
-    /// exist in the namespace belong to the new tenant.
+    /// Creates a tenant with its role and its quotas. The default quotas are [`Quota::INITIAL`]. Its namespace
+    /// must have no keys, unless it [adopts](CreateTenant::adopt_keys) them.
     ///
     /// # Errors
     ///
-    /// `invalid_request` for an invalid or reserved id, `already_exists`, `quota_exceeded` if there are too many
+    /// `invalid_request` for an invalid or reserved id, or with the reason `has_keys`; `already_exists`, `quota_exceeded` if there are too many
     /// tenants; `forbidden`; otherwise those of [`Concord::put`].
     pub fn create(&self, id: impl Into<String>) -> CreateTenant<'a> {
         CreateTenant {
@@ -156,6 +156,7 @@ impl<'a> Tenants<'a> {
             name: None,
             quota: Quota::INITIAL,
             shared: SharedQuota::default(),
+            adopts_keys: false,
         }
     }
 
@@ -252,9 +253,16 @@ pub struct CreateTenant<'a> {
     name: Option<String>,
     quota: Quota,
     shared: SharedQuota,
+    adopts_keys: bool,
 }
 
 impl CreateTenant<'_> {
+    /// Gives the tenant the keys that already begin with `<id>:`. Without this, such keys prevent its creation.
+    pub fn adopt_keys(mut self) -> Self {
+        self.adopts_keys = true;
+        self
+    }
+
     /// Sets the display name: any text of up to 128 bytes without control characters. The default is the id.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
@@ -376,7 +384,10 @@ impl<'a> IntoFuture for CreateTenant<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        call::create_tenant(self.concord, self.id, self.name, self.quota, self.shared)
+        match self.adopts_keys {
+            true => call::create_adopting_tenant(self.concord, self.id, self.name, self.quota, self.shared),
+            false => call::create_tenant(self.concord, self.id, self.name, self.quota, self.shared),
+        }
     }
 }
 

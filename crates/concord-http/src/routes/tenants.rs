@@ -32,6 +32,9 @@ pub(crate) struct CreateTenantBody {
     /// The display name: any text of up to 128 bytes without control characters. Default: the id.
     #[serde(default)]
     name: Option<String>,
+    /// Give the tenant the keys that already begin with its id and a `:`. Without this, such keys prevent its creation.
+    #[serde(default)]
+    adopt_keys: bool,
     /// The maximum number of keys: a whole number or "unlimited". Default: 10,000.
     #[serde(default, deserialize_with = "limit::given")]
     #[schema(value_type = Option<LimitBody>)]
@@ -315,6 +318,9 @@ pub(crate) async fn create(
     }
     if let Some(limit) = body.max_watches_per_node {
         create = create.max_watches_per_node(limit);
+    }
+    if body.adopt_keys {
+        create = create.adopt_keys();
     }
     let revision = create.await?;
     let made = CreatedTenantBody::new(&id, body.name, quota, body.max_leases, body.max_watches_per_node);

@@ -24,6 +24,7 @@ async fn sixty_four_writers_end_at_exactly_the_quota() {
         namespace: Bytes::from_static(b"acme"),
         quota,
         delete_keys: false,
+        needs_empty: false,
     };
     let change = PolicyChange::new(0, Vec::new()).with_namespaces(vec![edit]);
     let deadline = Instant::now() + PATIENCE;

@@ -1,5 +1,6 @@
 //! `concord tenant`: manages tenants, their quotas and their usage.
 
+use concord_core::error::Detail;
 use concord_http::json::{CreatedTenantBody, TenantBody, UsageAnswer};
 use concord_kv::tenants::{CreateTenant, DeleteTenant, Limit, Quota, Tenant, TenantId, UpdateTenant};
 use concord_kv::{Concord, Error};
@@ -109,12 +110,16 @@ async fn create(db: &Concord, out: &mut Out, args: &CreateTenantArgs) -> Result<
         max_ops_per_sec: given.max_ops_per_sec.unwrap_or(Quota::INITIAL.max_ops_per_sec),
     };
     let (leases, watches) = (given.max_leases, given.max_watches_per_node);
-    let create = db.tenants().create(&args.id).quota(quota);
+    let mut create = db.tenants().create(&args.id).quota(quota);
+    if args.adopt_keys {
+        create = create.adopt_keys();
+    }
     create
         .given(args.name.as_ref(), CreateTenant::name)
         .given(leases, CreateTenant::max_leases)
         .given(watches, CreateTenant::max_watches_per_node)
-        .await?;
+        .await
+        .map_err(with_option)?;
     if out.is_json() {
         return out.body(&CreatedTenantBody::new(
             &id,
@@ -137,6 +142,18 @@ async fn create(db: &Concord, out: &mut Out, args: &CreateTenantArgs) -> Result<
         "to create a token for this tenant: concord token create --role {}",
         id.role()
     ))
+}
+
+/// Adds the option that adopts keys to the refusal that it avoids.
+fn with_option(error: Error) -> Error {
+    let has_keys = |(name, detail): (&str, &Detail)| {
+        name == "reason" && matches!(detail, Detail::Text(text) if text == "has_keys")
+    };
+    if !error.details().any(has_keys) {
+        return error;
+    }
+    let message = format!("{} (--adopt-keys)", error.message());
+    error.with_message(message)
 }
 
 async fn list(db: &Concord, out: &mut Out) -> Result<(), CliError> {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{CommandError, EDIT_POLICY, GUARDED, VERSION, decode_flags};
+use super::{CommandError, EDIT_POLICY, ELEVENTH, GUARDED, VERSION, decode_flags};
 use crate::codec::reader::Reader;
 use crate::codec::{DecodeError, writer};
 use crate::command::Command;
@@ -20,6 +20,8 @@ const WRITES: u8 = 0x01;
 
 /// Set if the keys of a namespace are deleted.
 const DELETES_KEYS: u8 = 0x01;
+/// Set if a namespace must have no keys.
+const NEEDS_EMPTY: u8 = 0x02;
 
 const EXPIRES: u8 = 0x01;
 const CONFINED: u8 = 0x02;
@@ -28,7 +30,7 @@ const HAS_TENANT: u8 = 0x04;
 /// Appends the optional expected revision, then each edit with its flags, key and record, then the
 /// namespaces, if there are any.
 pub(super) fn encode_edit(change: &PolicyChange, out: &mut Vec<u8>) {
-    out.extend_from_slice(&[VERSION, EDIT_POLICY]);
+    out.extend_from_slice(&[version_for(&change.namespaces), EDIT_POLICY]);
     writer::optional(change.expected, out);
     writer::count(change.edits.len(), out);
     for PolicyEdit { key, record } in &change.edits {
@@ -43,13 +45,26 @@ pub(super) fn encode_edit(change: &PolicyChange, out: &mut Vec<u8>) {
     }
     writer::count(change.namespaces.len(), out);
     for edit in &change.namespaces {
-        out.push(if edit.delete_keys { DELETES_KEYS } else { 0 });
+        let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
+        out.push(flag(edit.delete_keys, DELETES_KEYS) | flag(edit.needs_empty, NEEDS_EMPTY));
         writer::bytes(&edit.namespace, out);
         encode_quota(&edit.quota, out);
     }
 }
 
-pub(super) fn decode_edit(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Command, DecodeError> {
+/// Returns the machine version that a change with these namespaces needs.
+fn version_for(namespaces: &[NamespaceEdit]) -> u8 {
+    match namespaces.iter().any(|edit| edit.needs_empty) {
+        true => ELEVENTH,
+        false => VERSION,
+    }
+}
+
+pub(super) fn decode_edit(
+    reader: &mut Reader<'_>,
+    whole: &Bytes,
+    version: u8,
+) -> Result<Command, DecodeError> {
     let expected = reader.optional()?;
     let count = reader.count(2)?;
     // The list grows as edits are decoded, because they take more memory than input.
@@ -60,10 +75,15 @@ pub(super) fn decode_edit(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Comm
         let record = if writes { Some(reader.shared(whole)?) } else { None };
         edits.push(PolicyEdit { key, record });
     }
+    let namespaces = decode_namespaces(reader, whole)?;
+    // I24: an older program finds the flag of a later version malformed, too.
+    if version != version_for(&namespaces) {
+        return Err(reader.error("request states another version than it needs"));
+    }
     Ok(Command::EditPolicy(PolicyChange {
         expected,
         edits,
-        namespaces: decode_namespaces(reader, whole)?,
+        namespaces,
     }))
 }
 
@@ -77,11 +97,12 @@ fn decode_namespaces(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Vec<Names
         return Err(reader.error("empty list of namespaces"));
     }
     for _ in 0..count {
-        let flags = decode_flags(reader, DELETES_KEYS)?;
+        let flags = decode_flags(reader, DELETES_KEYS | NEEDS_EMPTY)?;
         namespaces.push(NamespaceEdit {
             namespace: reader.shared(whole)?,
             quota: decode_quota(reader)?,
             delete_keys: flags & DELETES_KEYS != 0,
+            needs_empty: flags & NEEDS_EMPTY != 0,
         });
     }
     Ok(namespaces)

@@ -267,6 +267,7 @@ impl InvalidRequestReason {
             Self::SubscriptionFilter => 48,
             Self::PolicyRecord => 56,
             Self::Namespace => 57,
+            Self::NamespaceInUse => 58,
             Self::BackupPiece => 64,
             Self::IdempotencyKey => 5,
         }
@@ -282,6 +283,7 @@ impl InvalidRequestReason {
             48 => Some(Self::SubscriptionFilter),
             56 => Some(Self::PolicyRecord),
             57 => Some(Self::Namespace),
+            58 => Some(Self::NamespaceInUse),
             64 => Some(Self::BackupPiece),
             5 => Some(Self::IdempotencyKey),
             _ => None,

@@ -70,6 +70,7 @@ impl Local {
         name: Option<String>,
         quota: Quota,
         shared: SharedQuota,
+        adopts_keys: bool,
     ) -> Result<Revision, Error> {
         let id = TenantId::new(id)?;
         let name = name.map(Name::for_display).transpose();
@@ -91,6 +92,9 @@ impl Local {
             change.edits.extend(policy.begin_past(&id)?);
             change.edits.push(policy.mark_birth(&id, random));
             change.edits.extend(policy.set_shared_quota(&id, shared));
+            if !adopts_keys {
+                policy.require_empty(&id, &mut change)?;
+            }
             Ok((change, ()))
         });
         Ok(made.await?.1)
