@@ -2,5 +2,6 @@
 
 pub use concord_node::backup::{
     AccessChanges, ArchiveStatus, BackupInfo, BackupStream, Backups, CleanedBackups, KeepBackups,
-    ListedBackup, RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup, TokenChanges, VerifiedBackup,
+    ListedBackup, RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup, RestoredPolicy, TokenChanges,
+    VerifiedBackup,
 };

@@ -57,6 +57,7 @@ pub(super) const TESTS: &[&str] = &[
     "members_join_lead_and_leave_by_the_command_line",
     "a_watch_survives_the_nodes_that_serve_it",
     // The server, in the process of the test.
+    "access::modes::only_a_stated_off_opens_a_protected_cluster",
     "etcd_22386_a_node_without_its_cluster_judges_as_before",
     "hidden_keys_change_no_answer_from_memory",
     "hidden_keys_change_no_answer_from_the_archive",

@@ -109,7 +109,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "FILE", env = "CONCORD_CONFIG")]
     pub(crate) config: Option<PathBuf>,
     /// Create this data directory instead of using a cluster. It must not exist, or must be empty.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["on_node", "keep_policy", "other_cluster"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["on_node", "keep_policy", "restore_policy", "other_cluster"])]
     pub(crate) data_dir: Option<PathBuf>,
     /// The id of the new node. Without it, the setting node_id applies, or else the id is random.
     #[arg(long, requires = "data_dir", value_parser = clap::value_parser!(u64).range(1..))]
@@ -121,10 +121,13 @@ pub(crate) struct RestoreArgs {
     /// FILE is the name of a backup in the directory or bucket of the node. The node uses its own keys.
     #[arg(long, conflicts_with = "encryption_key_file")]
     pub(crate) on_node: bool,
-    /// Keep the current tokens, roles, tenants and quotas. Without it, those of the backup replace them,
-    /// including tokens that were revoked since.
+    /// Keep the current tokens, roles, tenants and quotas, also if no client has written to the cluster, or if a tenant
+    /// then gets the keys of another. Otherwise that is the default.
     #[arg(long)]
     pub(crate) keep_policy: bool,
+    /// Replace the tokens, roles, tenants and quotas by those of the backup. Tokens that were revoked since become valid.
+    #[arg(long, conflicts_with = "keep_policy")]
+    pub(crate) restore_policy: bool,
     /// Accept a backup of another cluster.
     #[arg(long)]
     pub(crate) other_cluster: bool,

@@ -80,6 +80,40 @@ fn of_tenant(tenant: &'static str, command: Command) -> Command {
 }
 
 #[test]
+fn a_namespace_that_must_be_empty_is_checked_within_the_write() {
+    let create = |log: &mut Log, namespace| {
+        let edit = NamespaceEdit {
+            needs_empty: true,
+            ..edit(namespace, keys(1), false)
+        };
+        log.run(change(log, vec![edit]))
+    };
+    let in_use = Reply::Rejected(Rejection::InvalidRequest {
+        reason: InvalidRequestReason::NamespaceInUse,
+    });
+    let mut log = Log::new();
+    log.bytes(vec![
+        ClusterVersion::known(MachineVersion::TENTH).unwrap().raise(),
+    ]);
+    assert!(matches!(
+        create(&mut log, "a"),
+        Reply::Rejected(Rejection::Unsupported { .. })
+    ));
+    log.bytes(vec![
+        ClusterVersion::known(MachineVersion::ELEVENTH).unwrap().raise(),
+    ]);
+    log.put("ab:k", "v");
+    assert_eq!(create(&mut log, "ab"), in_use);
+    assert_eq!(log.view().policy_revision(), 0);
+    assert!(matches!(create(&mut log, "a"), Reply::PolicyEdited { .. }));
+    log.run(Command::Restore {
+        restore: restore::RestoreId::new(1),
+        step: restore::RestoreStep::Begin { keep_policy: true },
+    });
+    assert_eq!(create(&mut log, "b"), in_use);
+}
+
+#[test]
 fn from_the_tenth_version_a_timely_renewal_passes_a_spent_rate() {
     for (version, passes) in [(MachineVersion::NINTH, false), (MachineVersion::TENTH, true)] {
         let mut log = Log::new();

@@ -369,6 +369,22 @@ fn the_policy_can_be_kept() {
     assert_eq!(invariants::check(&log.store), Ok(()));
 }
 
+#[test]
+fn the_need_for_tokens_outlasts_a_restore_from_machine_version_11_on() {
+    for (version, stays) in [(MachineVersion::TENTH, false), (MachineVersion::ELEVENTH, true)] {
+        let chunks = snapshot(&backup().view());
+        let mut log = Log::new();
+        log.bytes(vec![ClusterVersion::known(version).unwrap().raise()]);
+        log.batch(&[edit(0, "a"), edit(1, "m"), edit(2, "since")]);
+        log.run(begin(false));
+        log.batch(&pieces(&chunks, 1 << 20));
+        finish(&mut log);
+        let has = |key: &str| log.view().policy_get(key.as_bytes()).is_some();
+        assert_eq!(["a", "m", "since"].map(has), [stays, stays, false]);
+        assert_eq!(invariants::check(&log.store), Ok(()));
+    }
+}
+
 /// I23: an interrupted restore leaves nothing: it ends by the clock, on an idle store too.
 #[test]
 fn a_restore_that_stands_still_is_forgotten() {

@@ -17,7 +17,7 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::backup::PathBackup;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::ErrorKind;
-use concord_kv::backup::RestoreOptions;
+use concord_kv::backup::{RestoreOptions, RestoredPolicy};
 use concord_kv::interface::report::{ProgressAnswer, Report, RestoredAnswer};
 
 /// The maximum pause of a client that sends a backup. After it, the upload fails.
@@ -30,39 +30,50 @@ const PIECE_BYTES: usize = 256 << 10;
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct RestoreParams {
-    /// Keep the current tokens, roles, tenants and quotas instead of those in the backup.
+    /// Keep the current tokens, roles, tenants and quotas, also in a cluster without client writes, and also if a tenant
+    /// then gets the keys of another.
     keep_policy: bool,
+    /// Replace the tokens, roles, tenants and quotas by those of the backup. Tokens that were revoked since become valid.
+    restore_policy: bool,
     /// Accept a backup of another cluster.
     other_cluster: bool,
     /// Only report what the restore would do to tokens and tenants, and change nothing.
     dry_run: bool,
 }
 
-impl From<RestoreParams> for RestoreOptions {
-    fn from(params: RestoreParams) -> Self {
-        Self {
-            keep_policy: params.keep_policy,
-            other_cluster: params.other_cluster,
-        }
-    }
-}
-
 impl RestoreParams {
-    fn report(self, name: String, is_upload: bool) -> Report {
-        Report::Restore {
+    fn options(self) -> ApiResult<RestoreOptions> {
+        let policy = match (self.keep_policy, self.restore_policy) {
+            (false, false) => RestoredPolicy::Unstated,
+            (true, false) => RestoredPolicy::Current,
+            (false, true) => RestoredPolicy::Backup,
+            (true, true) => {
+                return Err(ApiError::invalid_request(
+                    "give either `keep_policy` or `restore_policy`",
+                ));
+            }
+        };
+        Ok(RestoreOptions {
+            policy,
+            other_cluster: self.other_cluster,
+        })
+    }
+
+    fn report(self, name: String, is_upload: bool) -> ApiResult<Report> {
+        Ok(Report::Restore {
             name,
             is_upload,
-            keep_policy: self.keep_policy,
+            policy: self.options()?.policy,
             other_cluster: self.other_cluster,
             dry_run: self.dry_run,
-        }
+        })
     }
 }
 
 /// Restores a backup from the request body.
 ///
-/// The content of the backup replaces the state of the cluster in one revision. If the restore fails, nothing
-/// changes.
+/// The content of the backup replaces the data of the cluster in one revision. A cluster with client writes keeps its
+/// tokens, roles and tenants. If the restore fails, nothing changes.
 #[utoipa::path(
     post, path = "/api/v1/backups/restore", tag = "backups",
     params(RestoreParams),
@@ -77,6 +88,7 @@ pub(crate) async fn receive(
     declared: Declared,
     body: Body,
 ) -> ApiResult {
+    let options = params.options()?;
     // Both ways check the permission first, so a caller without it learns nothing else.
     if app.concord.node().is_err() {
         let mut upload = app.concord.begin_upload().await?;
@@ -84,7 +96,7 @@ pub(crate) async fn receive(
         while let Some(piece) = pieces.next().await? {
             upload.take(piece).await?;
         }
-        let report = params.report(upload.name().to_owned(), true);
+        let report = params.report(upload.name().to_owned(), true)?;
         let (data, revision) = app.concord.report(report, None).await.map_err(of_upload)?;
         return ok(data, revision.unwrap_or_else(|| app.concord.revision()));
     }
@@ -95,10 +107,10 @@ pub(crate) async fn receive(
         arriving.take(piece).await?;
     }
     let answer = if params.dry_run {
-        let plan = arriving.plan_restore(params.into()).await.map_err(of_upload)?;
+        let plan = arriving.plan_restore(options).await.map_err(of_upload)?;
         RestoredAnswer::planned(plan, app.concord.revision())
     } else {
-        RestoredAnswer::done(arriving.restore(params.into()).await.map_err(of_upload)?)
+        RestoredAnswer::done(arriving.restore(options).await.map_err(of_upload)?)
     };
     let revision = answer.revision();
     ok(answer, revision)
@@ -172,7 +184,7 @@ pub(crate) async fn restore(
     _: AtMostOnce,
     MaybeJson(params): MaybeJson<RestoreParams>,
 ) -> ApiResult {
-    app.report(params.report(name, false), None).await
+    app.report(params.report(name, false)?, None).await
 }
 
 /// Returns the progress of the current restore.

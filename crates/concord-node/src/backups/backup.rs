@@ -26,7 +26,7 @@ use tokio::time::Instant;
 pub use self::restore::access::AccessChanges;
 #[doc(hidden)]
 pub use self::restore::access::policy_of;
-pub use self::restore::{RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup};
+pub use self::restore::{RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup, RestoredPolicy};
 pub(crate) use self::schedule::schedule;
 pub use crate::backups::archive::ArchiveStatus;
 use crate::backups::archive::Past;

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use concord_kv::backup::RestoredPolicy;
 use concord_server::client::{Client, Request};
 use concord_server::{AuditConfig, Concord, Config, ErrorKind, RestoreOptions, Value};
 use serde_json::{Value as Json, json};
@@ -13,7 +14,7 @@ use crate::api_suite::patience::{PATIENCE, eventually};
 use crate::api_suite::wire::send;
 
 const ANY: RestoreOptions = RestoreOptions {
-    keep_policy: false,
+    policy: RestoredPolicy::Backup,
     other_cluster: true,
 };
 
@@ -289,7 +290,7 @@ async fn a_restore_needs_permission_and_keeps_an_administrator() {
     assert_eq!(text(&root, "a").await.as_deref(), Some("1"));
     assert_eq!(root.backups().restore_progress().await.unwrap(), None, "given up");
     let keep = RestoreOptions {
-        keep_policy: true,
+        policy: RestoredPolicy::Current,
         ..ANY
     };
     root.backups().restore_file(&file, keep).await.unwrap();

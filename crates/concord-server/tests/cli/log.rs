@@ -3,13 +3,14 @@
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
 use concord_server::{Concord, Config};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpStream;
 
-use crate::process::{Cluster, concord, eventually, run};
+use crate::process::{Cluster, Node, concord, eventually, ready, run};
 
 /// The disk of the log may be full, and the program that reads the log may end first.
 #[test]
@@ -101,13 +102,53 @@ async fn the_log_says_that_all_connections_are_in_use() {
     assert!(clients.iter().all(Result::is_ok));
 }
 
+/// More people can read a log than the data directory.
+#[tokio::test]
+async fn a_generated_root_token_goes_to_a_private_file_and_stays_there() {
+    let mut cluster = Cluster::of(1);
+    let node = cluster.node(1);
+    node.settings("[auth]\nmode = \"on\"\n");
+    let file = node.data_dir().join("root-token");
+    let works = |node: &Node| {
+        run(node, &["--token-file", file.to_str().unwrap(), "token", "list"])
+            .status
+            .success()
+    };
+    let mut secrets = Vec::new();
+    for _ in 0..2 {
+        node.start();
+        ready(node).await;
+        assert!(works(node));
+        secrets.push(fs::read_to_string(&file).unwrap());
+        node.kill();
+    }
+    assert_eq!(secrets[0], secrets[1]);
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+
+    // The node never reads the file, so it cannot make a secret valid.
+    fs::write(&file, "sk_concord_cm9vdC1yb290LXJvb3Qtcm9vdC1yb290LXJvb3Qtcm8\n").unwrap();
+    let mut recovery = node.command();
+    recovery.env("CONCORD_AUTH_RECOVER_ROOT", "true");
+    node.start_as(recovery);
+    ready(node).await;
+    assert!(works(node));
+    secrets.push(fs::read_to_string(&file).unwrap());
+    assert!(!secrets[2].contains("cm9vdC1yb290"));
+    let log = node.log();
+    assert!(log.contains(file.to_str().unwrap()), "{log}");
+    assert!(secrets.iter().all(|secret| !log.contains(secret.trim())), "{log}");
+}
+
 /// An operator who has configured a root token may think that the node is protected.
 #[tokio::test]
 async fn a_node_warns_of_a_root_token_without_authentication() {
     let outside = tempfile::tempdir().unwrap();
     let file = outside.path().join("root.token");
     let mut cluster = Cluster::of(1);
-    cluster.nodes[0].settings(&format!("[auth]\nroot_token_file = \"{}\"\n", file.display()));
+    cluster.nodes[0].settings(&format!(
+        "[auth]\nmode = \"off\"\nroot_token_file = \"{}\"\n",
+        file.display()
+    ));
     cluster.start_all();
     cluster.ready().await;
     let log = cluster.node(1).log();

@@ -55,7 +55,15 @@ async fn a_restore_from_the_archive_warns_first_and_opens_no_past() {
         "{offline:?}"
     );
 
-    let online = run(node, &[&["--token-file", &path("leaked")], &restore[..]].concat());
+    let leaked = path("leaked");
+    let as_leaked = [&["--token-file", &leaked], &restore[..]].concat();
+    let kept = run(node, &as_leaked);
+    assert!(
+        kept.status.success() && stderr(&kept).contains("--restore-policy"),
+        "{kept:?}"
+    );
+    assert!(!stderr(&kept).contains("warning"), "{kept:?}");
+    let online = run(node, &[&as_leaked[..], &["--restore-policy"]].concat());
     assert!(
         online.status.success() && stderr(&online).contains("you lose access"),
         "{online:?}"

@@ -15,7 +15,7 @@ use concord_auth::Read;
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::options::{REQUEST_TIMEOUT_MAX, ReadConsistency, ReadPlan};
 use concord_core::wire::{Input, Wire as _};
-use concord_node::backup::{KeepBackups, RestoreOptions};
+use concord_node::backup::{KeepBackups, RestoreOptions, RestoredPolicy};
 use concord_node::{LocalNode, room};
 use concord_remote::Effect;
 use futures::future::FutureExt as _;
@@ -72,7 +72,7 @@ pub enum Report {
     Restore {
         name: String,
         is_upload: bool,
-        keep_policy: bool,
+        policy: RestoredPolicy,
         other_cluster: bool,
         dry_run: bool,
     },
@@ -88,7 +88,7 @@ concord_core::wire_enums! {
         0 Status, 1 Members, 2 Voters, 3 Size, 4 Health, 5 Browse(request), 6 Held { is_election, page, limit },
         7 Holders(leases), 8 Backups, 9 CreateBackup(consistency), 10 VerifyBackup(name), 11 RemoveBackup(name),
         12 CleanUpBackups { count, days, dry_run }, 13 StreamBackup(consistency),
-        14 Restore { name, is_upload, keep_policy, other_cluster, dry_run }, 15 RestoreProgress
+        14 Restore { name, is_upload, policy, other_cluster, dry_run }, 15 RestoreProgress
     }
 }
 
@@ -164,12 +164,12 @@ impl Report {
             Self::Restore {
                 name,
                 is_upload,
-                keep_policy,
+                policy,
                 other_cluster,
                 dry_run,
             } => {
                 let options = RestoreOptions {
-                    keep_policy,
+                    policy,
                     other_cluster,
                 };
                 let restored = restore::restore(node, (&name, is_upload), options, dry_run)

@@ -54,11 +54,27 @@ const UPGRADE_PATIENCE: Duration = Duration::from_secs(5);
 /// The options of a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestoreOptions {
-    /// Keeps the current tokens, roles, tenants and quotas. Without this option, those of the backup replace them,
-    /// including tokens that were revoked since then.
-    pub keep_policy: bool,
+    /// Whose tokens, roles, tenants and quotas the cluster has afterwards.
+    pub policy: RestoredPolicy,
     /// Accepts a backup of another cluster. The cluster then skips all revisions that the other one may have used.
     pub other_cluster: bool,
+}
+
+/// Whose tokens, roles, tenants and quotas a cluster has after a restore. No choice ends the need for tokens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RestoredPolicy {
+    /// The current ones, unless no client has written to the cluster, or the backup is an import from etcd. The restore
+    /// is refused if a tenant would get the keys of another.
+    #[default]
+    Unstated,
+    /// The current ones.
+    Current,
+    /// Those of the backup, including tokens that were revoked since.
+    Backup,
+}
+
+concord_core::wire_enums! {
+    RestoredPolicy { 0 Unstated, 1 Current, 2 Backup }
 }
 
 /// The result of a restore.
@@ -103,7 +119,7 @@ impl Backups<'_> {
     /// two restores run at once, the later one wins.
     ///
     /// The current leases stay with their keys, so locks keep their holders. Leases that have ended do not return, and
-    /// sequences do not go back.
+    /// sequences do not go back. [`RestoredPolicy`] says which tokens stay.
     ///
     /// # Errors
     ///
@@ -169,7 +185,8 @@ impl Backups<'_> {
             let (restored, _memory) = blocking(move || access::reserved_policy_of(&file, &budget)).await??;
             let deadline = Instant::now() + self.node()?.request_timeout();
             let current = node.read(ReadConsistency::Leader, deadline).await?.view.clone();
-            access::judge(self.node()?, (current, restored), options.keep_policy).await
+            let keeps_policy = access::keeps_policy(options.policy, &file, &current);
+            access::judge(self.node()?, (current, restored), options.policy, keeps_policy).await
         };
         let facts = what("plan_restore", Some(name));
         let (access, _) = self.node()?.administer(AdminAction::Backup, facts, plan).await?;
@@ -244,13 +261,19 @@ impl Backups<'_> {
         file: BackupFile,
         options: RestoreOptions,
     ) -> Result<RestoredBackup, Error> {
-        let facts = vec![
+        let keeps_policy = self.keeps_policy(&file, options).await;
+        let mut facts = vec![
             ("name", name.to_owned().into()),
             ("backup_revision", file.header().revision.get().into()),
-            ("keep_policy", u64::from(options.keep_policy).into()),
         ];
+        facts.extend(
+            keeps_policy
+                .iter()
+                .map(|keeps| ("keep_policy", u64::from(*keeps).into())),
+        );
         let backup = BackupInfo::new(name, &file);
         let restore = async |node: Node<Store>| {
+            let keeps_policy = keeps_policy?;
             self.check(&node, &file, options).await?;
             let mut restore = RestoreId::new(u128::from_be_bytes(*random()?));
             if file.header().cluster_id == IMPORT_CLUSTER_ID {
@@ -259,7 +282,13 @@ impl Backups<'_> {
                 restore = restore.of_other_cluster();
             }
             let concord = self.node()?;
-            Restoring { concord, restore }.run(&node, file, options).await
+            let restoring = Restoring {
+                concord,
+                restore,
+                policy: options.policy,
+                keeps_policy,
+            };
+            restoring.run(&node, file).await
         };
         let (revision, access) = self
             .node()?
@@ -286,6 +315,16 @@ impl Backups<'_> {
             backup,
             access,
         })
+    }
+
+    async fn keeps_policy(&self, file: &BackupFile, options: RestoreOptions) -> Result<bool, Error> {
+        let deadline = Instant::now() + self.node()?.request_timeout();
+        let latest = self
+            .node()?
+            .service()
+            .node()
+            .read(ReadConsistency::Leader, deadline);
+        Ok(access::keeps_policy(options.policy, file, &latest.await?.view))
     }
 
     /// Checks that this cluster may take a backup of the cluster that has made it.
@@ -344,7 +383,7 @@ fn check_import(view: &ReadView, options: RestoreOptions) -> Result<(), Error> {
     let policy = Policy::of(view);
     let is_unused =
         policy.has_no_tokens() == Ok(true) && policy.role_names().is_ok_and(|roles| roles.is_empty());
-    if options.keep_policy || is_unused {
+    if options.policy == RestoredPolicy::Current || is_unused {
         return Ok(());
     }
     let message = "the cluster has tokens or roles, so it cannot take those of an import: keep the policy";
@@ -412,18 +451,16 @@ fn machine_of(file: &BackupFile) -> Result<ClusterVersion, StorageError> {
 struct Restoring<'a> {
     concord: &'a LocalNode,
     restore: RestoreId,
+    policy: RestoredPolicy,
+    /// What that choice means in this cluster.
+    keeps_policy: bool,
 }
 
 impl Restoring<'_> {
-    async fn run(
-        &self,
-        node: &Node<Store>,
-        file: BackupFile,
-        options: RestoreOptions,
-    ) -> Result<(Revision, AccessChanges), Error> {
-        let keep_policy = options.keep_policy;
+    async fn run(&self, node: &Node<Store>, file: BackupFile) -> Result<(Revision, AccessChanges), Error> {
+        let keep_policy = self.keeps_policy;
         self.step(RestoreStep::Begin { keep_policy }).await?;
-        let outcome = self.bring(node, file, keep_policy).await;
+        let outcome = self.bring(node, file).await;
         if outcome.is_err() {
             // If this fails, the cluster discards the restore by itself after a timeout.
             let _ = self.attempt(RestoreStep::Abort).await;
@@ -431,12 +468,7 @@ impl Restoring<'_> {
         outcome
     }
 
-    async fn bring(
-        &self,
-        node: &Node<Store>,
-        file: BackupFile,
-        keep_policy: bool,
-    ) -> Result<(Revision, AccessChanges), Error> {
+    async fn bring(&self, node: &Node<Store>, file: BackupFile) -> Result<(Revision, AccessChanges), Error> {
         let (sender, mut chunks) = mpsc::channel(CHUNKS_AHEAD);
         tokio::task::spawn_blocking(move || read(&file, &sender));
         let mut number = 0_u64;
@@ -455,7 +487,7 @@ impl Restoring<'_> {
                 number = number.saturating_add(1);
             }
         }
-        let (changes, kept) = self.judge(node, keep_policy).await?;
+        let (changes, kept) = self.judge(node).await?;
         loop {
             match self.step(RestoreStep::Commit).await {
                 Ok(Reply::Restored { revision }) => {
@@ -476,11 +508,7 @@ impl Restoring<'_> {
     }
 
     /// Compares the policy of the cluster with the one that it has received.
-    async fn judge(
-        &self,
-        node: &Node<Store>,
-        keep_policy: bool,
-    ) -> Result<(AccessChanges, KeptPasts), Error> {
+    async fn judge(&self, node: &Node<Store>) -> Result<(AccessChanges, KeptPasts), Error> {
         let deadline = Instant::now() + self.concord.request_timeout();
         let latest = node.read(ReadConsistency::Leader, deadline).await?.view.clone();
         let is_ours = latest
@@ -488,7 +516,7 @@ impl Restoring<'_> {
             .is_some_and(|status| status.restore == self.restore);
         let restored = latest.restored().filter(|_| is_ours);
         let restored = restored.ok_or_else(|| Error::from(Rejection::RestoreNotFound))?;
-        access::judge(self.concord, (latest, restored), keep_policy).await
+        access::judge(self.concord, (latest, restored), self.policy, self.keeps_policy).await
     }
 
     async fn step(&self, step: RestoreStep) -> Result<Reply, Error> {

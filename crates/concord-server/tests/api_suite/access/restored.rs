@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use concord_core::Revision;
+use concord_kv::backup::RestoredPolicy;
 use concord_server::access::{Permission, Permissions};
 use concord_server::{Concord, ErrorKind, RestoreOptions};
 use tempfile::TempDir;
@@ -11,11 +12,11 @@ use tempfile::TempDir;
 use super::bounds::{open, put, tenant};
 
 const REPLACE: RestoreOptions = RestoreOptions {
-    keep_policy: false,
+    policy: RestoredPolicy::Backup,
     other_cluster: true,
 };
 const KEEP: RestoreOptions = RestoreOptions {
-    keep_policy: true,
+    policy: RestoredPolicy::Current,
     other_cluster: true,
 };
 
@@ -132,10 +133,11 @@ async fn a_plan_says_what_the_restore_then_does_to_tokens() {
         let plan = caller.backups().plan_restore_file(&file, options).await;
         plan.unwrap().access
     };
-    assert_eq!(plan(&late, KEEP).await, Default::default());
+    let kept = plan(&late, KEEP).await;
+    assert!(kept.keeps_policy && kept.tokens == Default::default() && !kept.caller_loses_access);
     assert!(!plan(&steady, REPLACE).await.caller_loses_access);
     let planned = plan(&late, REPLACE).await;
-    assert!(planned.caller_loses_access && !planned.ends_authentication);
+    assert!(planned.caller_loses_access);
     assert_eq!(planned.tokens.revived, ["intern"]);
     assert_eq!(planned.tokens.old_secrets, ["leaked"]);
     assert_eq!(planned.tokens.ended, ["late"]);

@@ -55,8 +55,8 @@ pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result
         .await
         .map_err(with_option)?;
     let warnings = match &planned {
-        Some(access) => access.warnings(args.keep_policy),
-        None => Vec::from_iter((!args.keep_policy).then(tokens::unknown)),
+        Some(access) => access.warnings(),
+        None => Vec::from_iter(args.restore_policy.then(tokens::unknown)),
     };
     warnings
         .iter()
@@ -78,7 +78,13 @@ pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result
         session.out.hint(&format!("the restored state is {state}"))?;
     }
     // Tokens may have changed since the plan.
-    let mut later = access_in(&answer).unwrap_or_default().warnings(args.keep_policy);
+    let access = access_in(&answer).unwrap_or_default();
+    if access.keeps_policy && !args.keep_policy {
+        let kept =
+            "the cluster has kept its tokens, roles and tenants; --restore-policy brings those of the backup";
+        session.out.hint(kept)?;
+    }
+    let mut later = access.warnings();
     later.retain(|warning| !warnings.contains(warning));
     later.iter().try_for_each(|warning| session.out.hint(warning))
 }
@@ -136,6 +142,7 @@ fn with_place(error: CliError, args: &RestoreArgs) -> CliError {
 fn with_option(mut error: CliError) -> CliError {
     let option = match reason_of(&error) {
         Some("other_cluster") => " (--other-cluster)",
+        Some("other_tenants") => " (--restore-policy, --keep-policy)",
         Some("no_tokens" | "leased_keys") => " (--keep-policy)",
         _ => "",
     };
@@ -228,6 +235,7 @@ async fn send(
 ) -> Result<Value, CliError> {
     let mut options = vec![
         ("keep_policy", args.keep_policy),
+        ("restore_policy", args.restore_policy),
         ("other_cluster", args.other_cluster),
     ];
     options.push(("dry_run", mode == Mode::Plan));

@@ -18,13 +18,13 @@ const UNKNOWN: &str = "tokens of the backup are valid with the rights that they 
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(super) struct Access {
+    pub(super) keeps_policy: bool,
     revived_tokens: Vec<String>,
     old_secrets: Vec<String>,
     ended_tokens: Vec<String>,
     gained_rights: Vec<String>,
     lost_rights: Vec<String>,
     caller_loses_access: bool,
-    ends_authentication: bool,
     other_tenants: Vec<String>,
 }
 
@@ -40,9 +40,9 @@ impl Access {
         }
     }
 
-    pub(super) fn warnings(&self, keeps_policy: bool) -> Vec<String> {
-        let tenants = match keeps_policy {
-            true => "tenants get the keys of another tenant that has their id in the backup",
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let tenants = match self.keeps_policy {
+            true => "tenants get keys of the backup that were not theirs",
             false => "tenants are replaced by another tenant that has their id in the backup",
         };
         let lists = [
@@ -72,17 +72,11 @@ impl Access {
         let named = lists
             .into_iter()
             .filter_map(|(what, names, advice)| listed(what, names, advice));
-        let open = "warning: the restore turns authentication off, because the backup does not require it. To prevent \
-                    that, use --keep-policy";
         let locked_out = "warning: you lose access: your credentials do not have the permission admin in the backup. \
                           Afterwards you need those of an administrator of the backup, or auth.recover_root. To prevent \
                           that, use --keep-policy";
-        let flags = [
-            (self.ends_authentication, open),
-            (self.caller_loses_access, locked_out),
-        ];
-        let flagged = flags.into_iter().filter(|(is_set, _)| *is_set);
-        named.chain(flagged.map(|(_, text)| text.to_owned())).collect()
+        let flagged = self.caller_loses_access.then(|| locked_out.to_owned());
+        named.chain(flagged).collect()
     }
 }
 
@@ -101,7 +95,7 @@ pub(super) fn since(archive: &Archive, catalog: &Catalog, earlier: &BackupFile) 
     }
     let newest = Replay::<Store>::to(archive, catalog, Point::End, u64::MAX).ok();
     match newest.and_then(|newest| changes(&newest.view(), &earlier)) {
-        Some(changes) => Access::of(changes).warnings(false),
+        Some(changes) => Access::of(changes).warnings(),
         None => all_of(&earlier),
     }
 }
@@ -141,7 +135,7 @@ mod tests {
             revived_tokens: (10..40).map(|id| id.to_string()).collect(),
             ..Access::default()
         };
-        let [warning] = &access.warnings(false)[..] else {
+        let [warning] = &access.warnings()[..] else {
             panic!("{access:?}")
         };
         assert!(

@@ -27,6 +27,8 @@ pub struct RestoredAnswer {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "schema", schema(as = RestoredAccess))]
 struct AccessBody {
+    /// Whether the tokens, roles, tenants and quotas stay as they are.
+    keeps_policy: bool,
     /// The tokens that are valid after the restore, and not before it.
     revived_tokens: Vec<String>,
     /// The tokens that get back a secret or a password that was replaced.
@@ -39,8 +41,6 @@ struct AccessBody {
     lost_rights: Vec<String>,
     /// Whether the credentials of this request no longer have the permission `admin` afterwards.
     caller_loses_access: bool,
-    /// Whether clients need a token before the restore, and not after it.
-    ends_authentication: bool,
     /// The ids that belong to one tenant in the cluster, and to another one in the backup.
     other_tenants: Vec<String>,
 }
@@ -48,13 +48,13 @@ struct AccessBody {
 impl From<AccessChanges> for AccessBody {
     fn from(changes: AccessChanges) -> Self {
         Self {
+            keeps_policy: changes.keeps_policy,
             revived_tokens: changes.tokens.revived,
             old_secrets: changes.tokens.old_secrets,
             ended_tokens: changes.tokens.ended,
             gained_rights: changes.tokens.gained_rights,
             lost_rights: changes.tokens.lost_rights,
             caller_loses_access: changes.caller_loses_access,
-            ends_authentication: changes.ends_authentication,
             other_tenants: changes.other_tenants,
         }
     }

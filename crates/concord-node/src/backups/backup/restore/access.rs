@@ -7,16 +7,20 @@ use concord_auth::policy::{KeptPasts, TenantId, TokenChanges};
 use concord_auth::{AdminAction, Policy};
 use concord_core::codec::StoreRestorer;
 use concord_core::ids::Revision;
+use concord_core::plural::counted;
+use concord_core::restore::IMPORT_CLUSTER_ID;
+use concord_core::version::MachineVersion;
 use concord_core::view::Direction;
 use concord_core::{KeyRange, ReadView};
 use concord_raft::ReadConsistency;
 use concord_raft::backup::BackupFile;
 use tokio::time::Instant;
 
-use crate::error::Error;
+use super::RestoredPolicy;
+use crate::error::{Error, ErrorKind};
+use crate::lifecycle::compose::start_rules::has_content;
 use crate::lifecycle::local::LocalNode;
 use crate::memory::budget::{Budget, Reserved, if_large};
-use crate::requests::authorizer::Caller;
 use crate::requests::compression::blocking;
 
 /// The largest policy that is read apart from its backup. It is about that of 100,000 tenants with a token each.
@@ -26,14 +30,14 @@ const POLICY_READ_BYTES_MAX: u64 = 48 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccessChanges {
+    /// Whether the tokens, roles, tenants and quotas stay as they are.
+    pub keeps_policy: bool,
     /// The tokens that work again, or no longer.
     pub tokens: TokenChanges,
     /// Whether the credentials of the caller no longer have the permission `admin` afterwards.
     pub caller_loses_access: bool,
-    /// Whether clients need a token before the restore, and not after it.
-    pub ends_authentication: bool,
     /// The ids that belong to one tenant in the cluster, and to another one in the backup. If the policy is kept, the
-    /// tenant of the cluster gets the keys of the other.
+    /// tenant of the cluster gets the keys of the other, and the list also has the tenants that get keys of no tenant.
     pub other_tenants: Vec<String>,
 }
 
@@ -71,39 +75,83 @@ fn policy_within(
     })
 }
 
+/// Returns whether a restore of this backup keeps the policy of the cluster.
+pub(super) fn keeps_policy(choice: RestoredPolicy, file: &BackupFile, current: &ReadView) -> bool {
+    match choice {
+        RestoredPolicy::Current => true,
+        RestoredPolicy::Backup => false,
+        RestoredPolicy::Unstated => file.header().cluster_id != IMPORT_CLUSTER_ID && is_used(current),
+    }
+}
+
+/// Returns whether a client has written to a cluster, even if it has only created and revoked a token.
+fn is_used(view: &ReadView) -> bool {
+    let policy = Policy::of(view);
+    let own_changes = u64::from(policy.has_no_tokens() == Ok(false)) + u64::from(policy.is_protected());
+    has_content(view) || policy.revision() > own_changes
+}
+
 /// Compares the current state with that of a backup. Also returns the tenants that keep their history.
 ///
 /// # Errors
 ///
-/// `invalid_request` if the restore would lock out all clients, or give a tenant the keys of another.
+/// `invalid_request` if the restore would lock out all clients, or give a tenant the keys of another; `unsupported` if it
+/// would end the need for tokens.
 pub(super) async fn judge(
     node: &LocalNode,
     (current, backup): (ReadView, ReadView),
+    choice: RestoredPolicy,
     keeps_policy: bool,
 ) -> Result<(AccessChanges, KeptPasts), Error> {
     let service = node.service();
     let after = if keeps_policy { &current } else { &backup };
-    let may_restore = |caller: &Caller, view| service.would_permit(caller, AdminAction::Restore, view);
     let mut changes = AccessChanges {
-        caller_loses_access: !may_restore(node.caller(), after),
-        ends_authentication: may_restore(&Caller::Anonymous, after)
-            && !may_restore(&Caller::Anonymous, &current),
+        keeps_policy,
+        caller_loses_access: !service.would_permit(node.caller(), AdminAction::Restore, after),
         ..AccessChanges::default()
     };
     let now = service.present(&current);
     let compare = move || {
         let (before, restored) = (Policy::of(&current), Policy::of(&backup));
-        let others = before.other_tenants(&restored)?;
+        let mut others = before.other_tenants(&restored)?;
+        if keeps_policy {
+            others.extend(before.tenants_over_keys(&backup)?);
+            check_choice(choice, &others)?;
+        }
         changes.other_tenants = others.iter().map(TenantId::to_string).collect();
         if keeps_policy {
             return Ok((changes, before.kept_pasts(&before)?));
         }
         check_tokens(&current, &backup)?;
+        check_need_for_tokens(&current, &backup)?;
         others.iter().try_for_each(|id| check_leased_keys(&current, id))?;
         changes.tokens = before.token_changes(&restored, now)?;
         Ok((changes, before.kept_pasts(&restored)?))
     };
     blocking(compare).await?
+}
+
+/// Checks that these tenants get the keys of others only by a stated choice.
+fn check_choice(choice: RestoredPolicy, others: &[TenantId]) -> Result<(), Error> {
+    let (Some(id), RestoredPolicy::Unstated) = (others.first(), choice) else {
+        return Ok(());
+    };
+    let message = format!(
+        "the keys of `{id}:` in the backup are not those of the current tenant {id}, which would get them ({} in all): \
+         first delete that tenant, or choose to restore the policy of the backup, or to keep the policy",
+        counted(others.len(), "tenant")
+    );
+    Err(Error::invalid_request(message).with("reason", "other_tenants".to_owned()))
+}
+
+/// From machine version 11 on, the state machine keeps the need for tokens by itself.
+fn check_need_for_tokens(current: &ReadView, backup: &ReadView) -> Result<(), Error> {
+    let ends = Policy::of(current).requires_tokens() && !Policy::of(backup).requires_tokens();
+    if ends && current.version().version < MachineVersion::ELEVENTH {
+        let message = "the policy of the backup would turn authentication off: upgrade every member first, or keep the policy";
+        return Err(Error::new(ErrorKind::Unsupported, message));
+    }
+    Ok(())
 }
 
 /// Checks that at least one token exists after the restore.
