@@ -13,18 +13,20 @@ import shlex
 import subprocess
 import time
 import traceback
+import uuid
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
 from django.core.cache import CacheKeyWarning
+from django.core.cache.backends.redis import RedisSerializer
 from django.core.exceptions import ImproperlyConfigured
 from processes import PATIENCE, Node, Script, in_parallel, kill_program, outlast, wait_for
 from relay import LOSE, rejection
 
 import concord_kv
 from concord_kv._drivers.threads import finish
-from concord_kv.django import _eviction, _tenant
+from concord_kv.django import _adoption, _eviction, _tenant
 from concord_kv.django.cache import Cache, _open
 
 pytestmark = pytest.mark.filterwarnings("ignore::django.core.cache.CacheKeyWarning")
@@ -405,11 +407,50 @@ def test_a_deleted_tenant_returns(small, db, query):
     assert SMALL / 2 < report(db)["storage_bytes"] <= report(db)["max_storage_bytes"] == SMALL
 
 
+def test_processes_that_start_at_once_adopt_the_entries_and_locks_of_an_earlier_cache(uri, small, db, monkeypatch):
+    monkeypatch.setattr(_adoption, "_PAGE_KEYS", 7)
+    fill(small, 20)
+    small.set("count", 0)
+    with small.lock("report") as lock:
+        call(db, "DELETE", f"/tenants/{TENANT}")
+        caches = [started(uri, MAX_BYTES=SMALL) for _ in range(6)]
+        assert sorted(in_parallel(6, lambda number: caches[number].incr("count"))) == [1, 2, 3, 4, 5, 6]
+        assert lock.locked() and report(db)["keys"] == 22
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "sample_keys"),
+    [
+        ("order:1", 1, 1),
+        ("f" * 33, 1, 1),
+        ("f" * 32 + "\n", 1, 1),
+        ("lock:report#" + "0" * 16, "", 1),
+        (uuid.UUID(int=7).hex, {"total": 7}, 100),
+        (uuid.UUID(int=7).hex, b"\x89PNG", 100),
+    ],
+)
+def test_a_new_tenant_adopts_no_other_data(uri, small, db, monkeypatch, name, value, sample_keys):
+    monkeypatch.setattr(_adoption, "_PAGE_KEYS", 7)
+    monkeypatch.setattr(_adoption, "_SAMPLE_KEYS", sample_keys)
+    fill(small, 20)
+    call(db, "DELETE", f"/tenants/{TENANT}")
+    db.put(f"{TENANT}:{name}", value)
+    before = db.scan()
+    cache = started(uri, MAX_BYTES=1024, IGNORE_EXCEPTIONS=True)
+    for use in [lambda: cache.set("key", 1), lambda: cache.add("key", 1), cache.clear, cache.lock("report").acquire]:
+        with pytest.raises(concord_kv.Error, match=r'invalid_request: .* set OPTIONS\["TENANT"\]') as refusal:
+            use()
+        assert repr(f"{TENANT}:{name}") in refusal.value.message and refusal.value.details["reason"] == "has_keys"
+    assert db.scan() == before and finish(db._client.read("/tenants"))["tenants"] == []
+    db.delete(f"{TENANT}:{name}")
+    assert cache.add("key", 1)
+
+
 def test_the_tenant_returns_after_a_restore(node, remote, tmp_path):
     concord("--endpoints", node.url, "backup", "create", "--to", tmp_path / "empty.backup")
     cache = started(f"concord://{node.address}")
     cache.set("key", 1)
-    concord("--endpoints", node.url, "backup", "restore", tmp_path / "empty.backup", "--yes")
+    concord("--endpoints", node.url, "backup", "restore", tmp_path / "empty.backup", "--yes", "--restore-policy")
     assert cache.get("key") is None
     wait_for(lambda: cache.set("key", 2) or node.call("GET", "/tenants")["tenants"])
     assert report(remote)["keys"] == 1
@@ -794,6 +835,28 @@ def test_a_wrong_location_is_named(location):
 def test_a_wrong_option_is_named(uri, option, value):
     with pytest.raises(ImproperlyConfigured, match=option):
         started(uri, **{option: value})
+
+
+def test_a_serializer_must_be_that_of_pickle(uri, caplog):
+    class Signing(RedisSerializer):
+        pass
+
+    for options in [
+        {"SERIALIZER": "django_redis.serializers.json.JSONSerializer"},
+        {"serializer": Signing},
+        {"serializer": Signing()},
+        {"serializer": json},
+    ]:
+        with pytest.raises(ImproperlyConfigured, match=f"pickles .* remove {next(iter(options))}"):
+            started(uri, **options)
+    for options in [
+        {"SERIALIZER": "django_redis.serializers.pickle.PickleSerializer"},
+        {"serializer": RedisSerializer},
+        {"serializer": RedisSerializer()},
+        {"serializer": None},
+    ]:
+        assert started(uri, **options).get_or_set("key", {1}) == {1}
+    assert "no effect" not in caplog.text
 
 
 def test_the_example_of_the_manual_runs_with_options_of_other_backends(db, directory):

@@ -19,7 +19,16 @@ from .._settings import Settings
 _TENANT_DEFAULT = "django-cache"
 _is_tenant_id = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,120}").fullmatch
 _MAX_BYTES = range(1024, 2**63)
-_OBEYED = frozenset({"TENANT", "MAX_BYTES", "IGNORE_EXCEPTIONS"})
+# These choose the format of values in django-redis, Django's own backend, django-redis-cache and pymemcache.
+_SERIALIZER_OPTIONS = ("SERIALIZER", "serializer", "SERIALIZER_CLASS", "serde", "deserializer")
+# Only these do what the cache does. A subclass could sign, encrypt or restrict the values.
+_PICKLERS = (
+    "django.core.cache.backends.redis.RedisSerializer",
+    "django_redis.serializers.pickle.PickleSerializer",
+    "pymemcache.serde.PickleSerde",
+    "redis_cache.serializers.PickleSerializer",
+)
+_OBEYED = frozenset({"TENANT", "MAX_BYTES", "IGNORE_EXCEPTIONS", *_SERIALIZER_OPTIONS})
 # django-redis passes these to redis-py. Django's own backend for Redis passes all options.
 _CONNECTION_OPTIONS = ("CONNECTION_POOL_KWARGS", "REDIS_CLIENT_KWARGS")
 _IGNORED_SETTINGS = (
@@ -55,6 +64,7 @@ class Configuration:
             )
         if max_bytes is not None and (type(max_bytes) is not int or max_bytes not in _MAX_BYTES):
             raise ImproperlyConfigured(f"MAX_BYTES of the cache must be an int of at least {_MAX_BYTES.start}")
+        _check_serializers(options)
         connection = _connection_options(options)
         if _redis_options.is_other_database(connection.get("db")) and "TENANT" not in options:
             raise ImproperlyConfigured("db cannot separate caches in Concord: give each its own TENANT, or remove db")
@@ -96,6 +106,24 @@ def report_settings() -> None:
 
 def _setting(name: str) -> Any:
     return getattr(settings, name, None) if settings.configured else None
+
+
+def _check_serializers(options: Mapping[str, Any]) -> None:
+    """An application may have chosen JSON so that a writer of the store cannot run code in it."""
+    for name in _SERIALIZER_OPTIONS:
+        if options.get(name) is not None and _import_path(options[name]) not in _PICKLERS:
+            raise ImproperlyConfigured(
+                f"the cache pickles its values, so it cannot obey {name}: remove {name} if you trust every client that "
+                "can write the keys of the cache, or use another backend"
+            )
+
+
+def _import_path(serializer: object) -> str:
+    """Django takes a path, a class or an instance."""
+    if isinstance(serializer, str):
+        return serializer
+    kind = serializer if isinstance(serializer, type) else type(serializer)
+    return f"{kind.__module__}.{kind.__qualname__}"
 
 
 def _connection_options(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -9,6 +9,7 @@ from .._log import log
 from .._times import steady_clock
 from .._transport.messages import Request
 from .._values import Fields
+from ._adoption import find_foreign_key
 
 _DEFAULT_SHARE_OF_STORE = 8
 _DEFAULT_BYTES_MAX = 256 << 20
@@ -107,8 +108,7 @@ class Tenant:
         quota = await self._wanted()
         body = {"id": self.id, "max_ops_per_sec": "unlimited", **_fields(quota)}
         try:
-            # Without a write id, because a repetition does no harm.
-            await self._client.send(Request("POST", "/tenants", body))
+            await self._create_or_adopt(body)
         except Error as error:
             if error.code == "forbidden":
                 raise self._refusal(error, "does not exist", self._create_command(quota)) from None
@@ -116,6 +116,24 @@ class Tenant:
                 raise
         # It can have keys of an earlier tenant, or the quota of another process.
         return await self._client.read(f"/tenants/{self.id}/usage")
+
+    async def _create_or_adopt(self, body: Fields) -> None:
+        """If several processes do this at once, all but one get `already_exists`."""
+        try:
+            # Without a write id, because a repetition does no harm.
+            await self._client.send(Request("POST", "/tenants", body))
+            return
+        except Error as error:
+            if error.details.get("reason") != "has_keys":
+                raise
+            refusal = error
+        if (key := await find_foreign_key(self._client, self.prefix)) is not None:
+            message = (
+                f"the cache would delete all keys that begin with {self.prefix!r}, but {key[:200]!r} is not one of its "
+                'own: set OPTIONS["TENANT"] to an id that no other data uses'
+            )
+            raise Error(refusal.code, message, refusal.details)
+        await self._client.send(Request("POST", "/tenants", {**body, "adopt_keys": True}))
 
     async def _bound(self, stored: Fields) -> Size:
         """Gives a quota to a tenant that lacks one."""

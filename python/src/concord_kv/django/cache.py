@@ -52,8 +52,8 @@ class Cache(BaseCache):
 
     Args:
         location: The URI of the store, or a list with the URIs of its nodes.
-        params: The settings of the cache. Its `OPTIONS` are `TENANT`, `MAX_BYTES` and `IGNORE_EXCEPTIONS`. It logs the
-            names of others.
+        params: The settings of the cache. Its `OPTIONS` are `TENANT`, `MAX_BYTES` and `IGNORE_EXCEPTIONS`. It refuses
+            a serializer other than pickle, and logs the names of other options.
     """
 
     def __init__(self, location: str | Sequence[str], params: dict[str, Any]) -> None:
