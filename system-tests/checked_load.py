@@ -11,15 +11,19 @@ import urllib.request
 TIMEOUT_S = 5
 
 
-def call(address, method, path, body=None):
-    """Returns the data of an answer, or None after any error."""
+def send(address, method, path, body=None, token=None):
+    """Returns the data of an answer."""
     data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(
-        f"http://{address}/api/v1{path}", data, {"content-type": "application/json"}, method=method
-    )
+    headers = {"content-type": "application/json"} | ({"authorization": f"Bearer {token}"} if token else {})
+    request = urllib.request.Request(f"http://{address}/api/v1{path}", data, headers, method=method)
+    with urllib.request.urlopen(request, timeout=TIMEOUT_S) as answer:
+        return json.load(answer)["data"]
+
+
+def call(address, method, path, body=None, token=None):
+    """Returns the data of an answer, or None after any error."""
     try:
-        with urllib.request.urlopen(request, timeout=TIMEOUT_S) as answer:
-            return json.load(answer)["data"]
+        return send(address, method, path, body, token)
     except (OSError, http.client.HTTPException):
         return None
 
@@ -36,8 +40,9 @@ def wait(what, condition, seconds=90):
 class Load:
     """Sends each request to a random one of `addresses`, as a load balancer does. The owner keeps that list current."""
 
-    def __init__(self, addresses: list[str], interval_s: float = 0.02) -> None:
-        self.addresses, self.interval_s = addresses, interval_s
+    def __init__(self, addresses: list[str], interval_s: float = 0.02, token: str | None = None) -> None:
+        self.addresses, self.interval_s, self.token = addresses, interval_s, token
+        self.failures: list[str] = []
         self.written, self.counted, self.numbers = [], [], itertools.count()
         self.start()
 
@@ -55,8 +60,15 @@ class Load:
         for thread in self.threads:
             thread.join()
 
-    def call(self, *request):
-        return call(random.choice(self.addresses), *request)
+    def call(self, method, path, body=None):
+        address = random.choice(self.addresses)
+        try:
+            return send(address, method, path, body, self.token)
+        except (OSError, http.client.HTTPException) as error:
+            # 412 says that the other client has kept the lock for the whole wait.
+            if getattr(error, "code", None) != 412:
+                self.failures.append(f"{method} {address}{path}: {error}")
+            return None
 
     def put(self, number: int) -> bool:
         """Writes one key. Returns whether the write was acknowledged."""
@@ -66,7 +78,8 @@ class Load:
         """Returns the acknowledged writes that a node lacks."""
         missing, cursor = set(self.written), ""
         while cursor is not None:
-            page = wait("a scan", lambda cursor=cursor: call(address, "GET", f"/kv?prefix=load:{cursor}"))
+            path = f"/kv?prefix=load:{cursor}"
+            page = wait("a scan", lambda path=path: call(address, "GET", path, token=self.token))
             missing -= {item["value"] for item in page["items"]}
             cursor = page.get("next_cursor") and f"&cursor={page['next_cursor']}"
         return missing
