@@ -1,8 +1,11 @@
-# Three nodes with Prometheus and Grafana on one machine, to try a cluster: no TLS, no authentication, HTTP on
-# 127.0.0.1:4001 to 4003, Prometheus on 9090 and Grafana on 3000. From the top of the repository:
+# Three nodes with Prometheus and Grafana on one machine, to try a cluster: HTTP on 127.0.0.1:4001 to 4003,
+# Prometheus on 9090 and Grafana on 3000. Clients need a token, and there is no TLS. From the top of the repository:
 #
 #   echo "$(head -c 32 /dev/urandom | base64)" > deploy/compose/cluster-secret
-#   docker compose -f deploy/compose/compose.yaml up --build
+#   docker build -f deploy/docker/Dockerfile -t concord .
+#   docker run --rm concord token generate > deploy/compose/root-token
+#   docker compose -f deploy/compose/compose.yaml up --detach --wait
+#   concord --endpoints 127.0.0.1:4001 --token-file deploy/compose/root-token members
 #
 # A node whose volume is damaged or removed gets its data from the other two, and keeps its id.
 
@@ -14,13 +17,18 @@ x-node: &node
   pull_policy: never
   restart: on-failure
   stop_grace_period: 30s
-  secrets: [cluster-secret]
+  secrets: [cluster-secret, root-token]
 
 x-settings: &settings
   CONCORD_PEERS_LISTEN: 0.0.0.0:4100
   CONCORD_PEERS_SEEDS: concord-1:4100,concord-2:4100,concord-3:4100
   CONCORD_PEERS_SECRET_FILE: /run/secrets/cluster-secret
+  CONCORD_AUTH_MODE: "on"
+  CONCORD_AUTH_ROOT_TOKEN_FILE: /run/secrets/root-token
   CONCORD_HTTP_ALLOWED_HOSTS: concord-1,concord-2,concord-3
+  # For Prometheus, which has no token. This port is not published.
+  CONCORD_METRICS_LISTEN: 0.0.0.0:9568
+  CONCORD_METRICS_PUBLIC: "true"
   CONCORD_LOGGING_FORMAT: json
 
 services:
@@ -64,7 +72,7 @@ configs:
       scrape_configs:
         - job_name: concord
           static_configs:
-            - targets: ["concord-1:4000", "concord-2:4000", "concord-3:4000"]
+            - targets: ["concord-1:9568", "concord-2:9568", "concord-3:9568"]
   datasource:
     content: |
       apiVersion: 1
@@ -84,3 +92,5 @@ volumes:
 secrets:
   cluster-secret:
     file: ./cluster-secret
+  root-token:
+    file: ./root-token

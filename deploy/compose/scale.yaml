@@ -1,16 +1,18 @@
-# Any number of nodes from three on, all with the same settings. Three vote, and the others stand by. No TLS and no
-# authentication. An application that calls `Concord::from_env` takes the same settings in its own image, except
-# CONCORD_HTTP_ALLOWED_HOSTS.
+# Any number of nodes from three on, all with the same settings. Three vote, and the others stand by. Clients need a
+# token, and there is no TLS. An application that calls `Concord::from_env` takes the same settings in its own image,
+# except CONCORD_HTTP_ALLOWED_HOSTS.
 #
 #   echo "$(head -c 32 /dev/urandom | base64)" > deploy/compose/cluster-secret
+#   docker build -f deploy/docker/Dockerfile -t concord .
+#   docker run --rm concord token generate > deploy/compose/root-token
 #   docker compose -f deploy/compose/scale.yaml up --detach --wait
 #   echo CONCORD_CLUSTER_ALLOW_NEW=false > deploy/compose/.env
 #   docker compose -f deploy/compose/scale.yaml up --detach --wait --scale node=10
-#   docker compose -f deploy/compose/scale.yaml exec node concord members
+#   docker compose -f deploy/compose/scale.yaml exec node concord --token-file /run/secrets/root-token members
 #
-# Set CONCORD_CLUSTER_ALLOW_NEW to false once the cluster exists, as the third command does. Otherwise new containers
-# form a second, empty cluster if they find no old one, as with `up --scale node=10` after `stop`. That cluster serves
-# clients until it finds the older one.
+# Set CONCORD_CLUSTER_ALLOW_NEW to false once the cluster exists, as the line with `.env` does. Otherwise new
+# containers form a second, empty cluster if they find no old one, as with `up --scale node=10` after `stop`. That
+# cluster serves clients until it finds the older one.
 #
 # Each container has a volume without a name. Pause the cluster with `stop` and `start`. After `down`, the next `up`
 # creates new, empty volumes. compose.yaml has named volumes for three nodes.
@@ -18,7 +20,9 @@
 # The cluster loses its quorum if you scale below three, or if `up` removes stopped containers that vote. So after
 # `stop`, give `up` the same `--scale` as before. If the quorum is lost, see docs/operations/outage.md, and run:
 #
-#   docker compose -f deploy/compose/scale.yaml exec node concord cluster recover
+#   docker compose -f deploy/compose/scale.yaml exec node concord --token-file /run/secrets/root-token cluster recover
+#
+# Only a node with data can check the token. `exec --index N` chooses another container.
 
 name: concord-scale
 
@@ -36,6 +40,8 @@ services:
       # The name of the service has the addresses of all its containers.
       CONCORD_PEERS_SEEDS: node:4100
       CONCORD_PEERS_SECRET_FILE: /run/secrets/cluster-secret
+      CONCORD_AUTH_MODE: "on"
+      CONCORD_AUTH_ROOT_TOKEN_FILE: /run/secrets/root-token
       CONCORD_HTTP_ALLOWED_HOSTS: node
     # `docker compose port --index N node 4000` shows the port of a container.
     ports: ["127.0.0.1::4000"]
@@ -45,8 +51,10 @@ services:
       resources: { limits: { memory: 512M } }
     restart: on-failure
     stop_grace_period: 30s
-    secrets: [cluster-secret]
+    secrets: [cluster-secret, root-token]
 
 secrets:
   cluster-secret:
     file: ./cluster-secret
+  root-token:
+    file: ./root-token

@@ -1,8 +1,10 @@
 # Any number of nodes from zero on, without volumes and without seeds. A bucket has the data, and tells new nodes where
-# the members are. No TLS between the nodes and no authentication. An application that calls `Concord::from_env` takes
+# the members are. Clients need a token, and there is no TLS. An application that calls `Concord::from_env` takes
 # the same settings in its own image, except CONCORD_HTTP_ALLOWED_HOSTS. See docs/operations/without-disks.md.
 #
 #   echo "$(head -c 32 /dev/urandom | base64)" > deploy/compose/cluster-secret
+#   docker build -f deploy/docker/Dockerfile -t concord .
+#   docker run --rm concord token generate > deploy/compose/root-token
 #   export CONCORD_BACKUP_S3_URL=s3://BUCKET/PREFIX CONCORD_BACKUP_S3_REGION=us-east-1
 #   export CONCORD_BACKUP_S3_ACCESS_KEY_ID=... CONCORD_BACKUP_S3_SECRET_ACCESS_KEY=...
 #   export CONCORD_BACKUP_S3_ENDPOINT=https://HOST:PORT      # not for Amazon S3
@@ -47,6 +49,8 @@ services:
       CONCORD_CLUSTER_TAKEOVER_AFTER:
       CONCORD_PEERS_LISTEN: 0.0.0.0:4100
       CONCORD_PEERS_SECRET_FILE: /run/secrets/cluster-secret
+      CONCORD_AUTH_MODE: "on"
+      CONCORD_AUTH_ROOT_TOKEN_FILE: /run/secrets/root-token
       CONCORD_HTTP_ALLOWED_HOSTS: node
     # The image declares /data as a volume. With this mount, Docker creates none. It is the home of the image's user.
     tmpfs: ["/data:uid=10001"]
@@ -58,8 +62,10 @@ services:
       resources: { limits: { memory: 512M } }
     restart: on-failure
     stop_grace_period: 30s
-    secrets: [cluster-secret]
+    secrets: [cluster-secret, root-token]
 
 secrets:
   cluster-secret:
     file: ./cluster-secret
+  root-token:
+    file: ./root-token

@@ -1,6 +1,11 @@
 # docker build -f deploy/docker/Dockerfile -t concord .
 #
-# docker run -p 127.0.0.1:4000:4000 -v concord:/data concord        one node, for trying
+# The image sets no `auth.mode`, and its node does not start until you choose one. To try one node:
+#
+#   docker run --detach --name concord -p 127.0.0.1:4000:4000 -v concord:/data -e CONCORD_AUTH_MODE=on concord
+#   docker exec concord concord ready --wait 1m
+#   docker exec concord cat /data/root-token
+#
 # With -p 127.0.0.1:2379:2379 -e CONCORD_ETCD_LISTEN=0.0.0.0:2379 it also serves clients of etcd.
 
 # `cargo xtask publish pack-image` replaces this stage with the program of the release archive.

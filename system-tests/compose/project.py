@@ -16,6 +16,7 @@ from .shop_load import ShopLoad
 
 SCALE = pathlib.Path(__file__).resolve().parents[2] / "deploy/compose/scale.yaml"
 SECRET = secrets.token_hex()
+ROOT_TOKEN = f"sk_concord_{secrets.token_urlsafe(32)}"
 WRITE_INTERVAL_S = 0.1
 
 
@@ -45,7 +46,11 @@ class Project:
         self.work = pathlib.Path(tempfile.mkdtemp())
         shutil.copy(SCALE, self.work)
         (self.work / "cluster-secret").write_text(SECRET)
-        self.settings = {"CONCORD_HTTP_ALLOWED_HOSTS": ""} if self.is_application else {}
+        (self.work / "root-token").write_text(ROOT_TOKEN)
+        # The sequences also ask instances without data, which cannot check a token.
+        self.settings = {"CONCORD_AUTH_MODE": "off", "CONCORD_AUTH_ROOT_TOKEN_FILE": ""}
+        if self.is_application:
+            self.settings["CONCORD_HTTP_ALLOWED_HOSTS"] = ""
 
     def compose(self, *words: object) -> str:
         # The test asks for readiness itself. Each health check of Docker would start a process.

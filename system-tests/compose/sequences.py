@@ -7,10 +7,10 @@ import subprocess
 import time
 from collections.abc import Callable
 
-from checked_load import call, wait
+from checked_load import Load, call, wait
 
-from .containers import Server, docker, start, wait_until_ready
-from .project import Project
+from .containers import Server, docker, request, start, wait_until_ready
+from .project import ROOT_TOKEN, WRITE_INTERVAL_S, Project
 
 FORMED = "has formed a new, empty cluster"
 RECOVER = "concord cluster recover"
@@ -75,6 +75,22 @@ def recover(project: Project) -> None:
 def stop_all(project: Project) -> None:
     project.remove_replica()
     project.compose("stop")
+
+
+@sequence
+def closed(project: Project) -> None:
+    """With the settings of the file, each instance needs the root token."""
+    if project.is_application:
+        raise Skipped("the application serves no API of Concord")
+    project.settings = {}
+    wait_until_ready(project.up(3))
+    wait_until_ready(project.up(4))
+    for node in project.nodes:
+        assert request(node.address, "GET", "/api/v1/kv")[0] == 401, f"{node} needs no token"
+        members = node.concord("--token-file", "/run/secrets/root-token", "members")
+        assert members.returncode == 0, members.stdout
+    project.load = Load([node.address for node in project.nodes], WRITE_INTERVAL_S, ROOT_TOKEN)
+    project.report("writes with the token")
 
 
 @sequence

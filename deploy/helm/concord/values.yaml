@@ -21,6 +21,7 @@ etcd:
   enabled: false
 
 auth:
+  # Sets `auth.mode` to `on`. With false it is `off`, and every client that reaches a pod may do everything.
   enabled: true
   # A secret with the keys `cluster-secret` and `root-token`. If empty, the chart creates one, and keeps it on upgrades.
   # Tools that only render the chart, such as Argo CD, need an existing one.

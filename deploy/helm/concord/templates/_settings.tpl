@@ -14,6 +14,7 @@ CONCORD_PEERS_LISTEN: "{{ $any }}:4100"
 CONCORD_PEERS_ADVERTISE: $(POD_NAME).{{ include "concord.domain" . }}:4100
 CONCORD_PEERS_SECRET_FILE: /etc/concord/secrets/cluster-secret
 {{- if .Values.auth.enabled }}
+CONCORD_AUTH_MODE: "on"
 CONCORD_AUTH_ROOT_TOKEN_FILE: /etc/concord/secrets/root-token
 {{- else }}
 CONCORD_AUTH_MODE: "off"
