@@ -39,6 +39,17 @@ def app(environ, start_response):
     start_response("200 OK", [("Content-Type", "text/plain")])
     return [b"{text}"]
 """
+REDIRECTING = """import pathlib
+
+pathlib.Path("loaded").touch()
+
+def app(environ, start_response):
+    if environ["PATH_INFO"] == "/health":
+        start_response("301 Moved Permanently", [("Location", "/health/")])
+    else:
+        start_response("500 Internal Server Error", [])
+    return []
+"""
 TASKS = """import pathlib, time
 import celery, concord_kv.celery
 
@@ -228,6 +239,15 @@ def check_broken_deploy(site):
     assert site.unit(f"web@{port}").processes() == []
 
 
+def check_redirecting_deploy(site):
+    port = free_port()
+    site.install_release(port, "never")
+    (site.work / f"{port}/app.py").write_text(REDIRECTING)
+    (site.work / "hasty.sh").write_text(site.block("Usage: deploy.sh").replace("+ 60", "+ 8"))
+    with site.undisturbed():
+        assert site.deploy(f"sh hasty.sh {site.port} {port}", port) == 1
+
+
 def check_rotation(site):
     with site.undisturbed():
         site.run(site.block("token rotate").replace("--grace 10m", "--grace 2s"))
@@ -299,6 +319,7 @@ STEPS = {
     "reload": check_reload,
     "deploy": check_deploy,
     "broken-deploy": check_broken_deploy,
+    "redirecting-deploy": check_redirecting_deploy,
     "rotation": check_rotation,
     "outage": check_outage,
     "pause": check_pause,
