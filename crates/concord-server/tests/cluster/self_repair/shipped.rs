@@ -84,12 +84,12 @@ impl Shipped {
         for name in ["secret", "cluster-secret", "cluster/secret"] {
             write_private(self.etc.join(name), SECRET);
         }
-        if !self.has_tls() {
-            return;
-        }
         let token = succeed(concord().args(["token", "generate"]));
         for name in ["token/secret", "root-token"] {
             write_private(self.etc.join(name), &token);
+        }
+        if !self.has_tls() {
+            return;
         }
         let tls = self.etc.join("tls");
         succeed(concord().args(["cert", "ca", "--out"]).arg(&tls));
@@ -134,7 +134,10 @@ impl Shipped {
             words(&format!(
                 "start --data-dir /var/lib/concord --node-id {id} {rest}"
             )),
-            Vec::new(),
+            variables(
+                between(TUTORIAL, "Then run this on the first", "concord start").split_whitespace(),
+                "=",
+            ),
         )
     }
 
@@ -185,7 +188,8 @@ impl Shipped {
             .replace("/run/secrets", etc)
             .replace("/var/lib/concord", data)
             .replace("0.0.0.0:4000", &node.http.to_string())
-            .replace("0.0.0.0:4100", &node.peer.to_string());
+            .replace("0.0.0.0:4100", &node.peer.to_string())
+            .replace("0.0.0.0:9568", "127.0.0.1:0");
         for other in &self.cluster.nodes {
             for host in [
                 "10.0.0.N",
@@ -209,9 +213,9 @@ impl Shipped {
             .args(words)
             .env("CONCORD_ENDPOINTS", format!("{scheme}://{}", node.http));
         command.args(["--timeout", "2s"]);
+        command.arg("--token-file").arg(self.etc.join("token/secret"));
         if self.has_tls() {
             command.arg("--ca-cert").arg(self.etc.join("tls/ca.pem"));
-            command.arg("--token-file").arg(self.etc.join("token/secret"));
         }
         command.output().unwrap()
     }
