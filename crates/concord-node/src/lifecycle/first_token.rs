@@ -10,7 +10,7 @@ use std::{fs, io};
 
 use concord_auth::policy::{Lifetime, NewToken};
 use concord_auth::token::{ENTROPY_BYTES, Secret, TokenHash, TokenId};
-use concord_auth::{BuiltinRole, Name, Permissions, Policy};
+use concord_auth::{BuiltinRole, Name, Permissions, Policy, PolicyError};
 use concord_core::PolicyChange;
 use concord_input::secret::read_credential;
 use concord_input::value::{Origin, clean};
@@ -239,7 +239,8 @@ impl Root {
 async fn has_administrator(service: &Service) -> Result<bool, Error> {
     let deadline = Instant::now() + PATIENCE;
     let latest = service.node().read(ReadConsistency::Leader, deadline).await?;
-    Ok(Policy::of(&latest.view).has_administrator(service.present(&latest.view))?)
+    let found = Policy::of(&latest.view).has_administrator(service.present(&latest.view));
+    Ok(found.map_err(PolicyError::from)?)
 }
 
 /// Replaces the file with a generated secret, atomically and durably. Pauses after a failure, which it logs.

@@ -1,9 +1,22 @@
 //! `concord backup restore` with tokens and tenants: its warnings, and the settings of the new node.
 
+use std::process::Output;
+
 use tempfile::TempDir;
 
 use super::{stderr, stdout};
-use crate::process::{Cluster, concord, eventually, run, succeeded};
+use crate::process::{Cluster, Node, concord, eventually, run, succeeded};
+
+/// Restores by default, which changes no token. Then returns the output of a restore with the tokens of the backup.
+fn restore_both_ways(node: &Node, words: &[&str]) -> Output {
+    let kept = run(node, words);
+    let said = stderr(&kept);
+    assert!(
+        kept.status.success() && said.contains("--restore-policy") && !said.contains("warning"),
+        "{kept:?}"
+    );
+    run(node, &[words, &["--restore-policy"]].concat())
+}
 
 #[tokio::test]
 async fn a_restore_from_the_archive_warns_first_and_opens_no_past() {
@@ -55,15 +68,7 @@ async fn a_restore_from_the_archive_warns_first_and_opens_no_past() {
         "{offline:?}"
     );
 
-    let leaked = path("leaked");
-    let as_leaked = [&["--token-file", &leaked], &restore[..]].concat();
-    let kept = run(node, &as_leaked);
-    assert!(
-        kept.status.success() && stderr(&kept).contains("--restore-policy"),
-        "{kept:?}"
-    );
-    assert!(!stderr(&kept).contains("warning"), "{kept:?}");
-    let online = run(node, &[&as_leaked[..], &["--restore-policy"]].concat());
+    let online = restore_both_ways(node, &[&["--token-file", &path("leaked")], &restore[..]].concat());
     assert!(
         online.status.success() && stderr(&online).contains("you lose access"),
         "{online:?}"

@@ -182,7 +182,8 @@ impl Backups<'_> {
         let plan = async |node: Node<Store>| {
             self.check_origin(&node, &file, options).await?;
             let budget = self.node()?.service().budget().clone();
-            let (restored, _memory) = blocking(move || access::reserved_policy_of(&file, &budget)).await??;
+            let read = file.clone();
+            let (restored, _memory) = blocking(move || access::reserved_policy_of(&read, &budget)).await??;
             let deadline = Instant::now() + self.node()?.request_timeout();
             let current = node.read(ReadConsistency::Leader, deadline).await?.view.clone();
             let keeps_policy = access::keeps_policy(options.policy, &file, &current);

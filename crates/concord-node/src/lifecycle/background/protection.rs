@@ -40,7 +40,7 @@ pub(crate) fn start(node: &LocalNode, config: &Config) {
 
 async fn run(weak: WeakNode, mut views: Views<ReadView>) {
     while !knows_record(&views.load().view) {
-        if views.changed().await.is_err() {
+        if !views.changed().await {
             return;
         }
     }

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use concord_auth::Policy;
 use concord_kv::backup::RestoredPolicy;
 use concord_server::config::EtcdConfig;
 use concord_server::{
@@ -48,7 +47,7 @@ async fn etcd(node: &Concord, path: &str, token: Option<&str>, body: &str) -> u1
 async fn assert_open(nodes: &[Concord; 2], are_open: [bool; 2], case: &str) {
     for (node, is_open) in nodes.iter().zip(are_open) {
         // The node has then applied all that was acknowledged.
-        node.get("k").await.unwrap().unwrap();
+        assert!(node.get("k").await.unwrap().is_some());
         let url = format!("http://{}", node.http_address().unwrap());
         let status = send(&url, "GET", "/api/v1/kv/k", "", b"").await.status;
         assert_eq!(status, if is_open { 200 } else { 401 }, "{case}");
@@ -58,7 +57,11 @@ async fn assert_open(nodes: &[Concord; 2], are_open: [bool; 2], case: &str) {
 }
 
 fn is_protected(node: &Concord) -> bool {
-    Policy::of(&node.service().node().published().view).is_protected()
+    let latest = node.service().node().published();
+    latest
+        .view
+        .policy_get(concord_core::policy::PROTECTED_KEY)
+        .is_some()
 }
 
 /// Returns the file of a backup that has an administrator, but requires no tokens.

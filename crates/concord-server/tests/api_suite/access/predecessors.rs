@@ -31,7 +31,7 @@ fn assert_reason(error: &Error, reason: &str) {
 async fn a_new_tenant_gets_existing_keys_only_if_it_adopts_them() {
     let (_dir, db) = open().await;
     let url = format!("http://{}", db.http_address().unwrap());
-    let remote = Concord::connect([&url]).await.unwrap();
+    let remote = Concord::connect([&url]).unwrap();
     put(&tenant(&db, "former").await, "former:k", "v").await;
     let exists = db.tenants().create("former").await.unwrap_err();
     assert_eq!(exists.kind(), ErrorKind::AlreadyExists);
