@@ -10,11 +10,13 @@ use concord_core::options::ReadPlan;
 use concord_core::record::Record;
 use concord_core::reply::{Reply, RequestPart};
 use concord_core::txn::{self, Keys, OperationResult, Txn};
+use concord_query::queue;
 use serde::de::DeserializeOwned;
 
 use super::{AsId, Id, KeyedRow, KeyedRows, KeyedTable, Row, Rows, Table};
 use crate::concord::{Concord, Operation, Query, Scan, Write, WriteKind};
 use crate::error::Error;
+use crate::recipe_name::Kind;
 
 /// One row or `None` for each id.
 type Found<R> = Result<Vec<Option<R>>, Error>;
@@ -22,11 +24,34 @@ type Found<R> = Result<Vec<Option<R>>, Error>;
 impl<T> Table<T> {
     /// Deletes all rows at one revision: every key with the prefix of the table. Indexes remain.
     ///
-    /// Errors are those of [`Concord::delete`], with `forbidden` unless the caller may delete every such key, and
+    /// It fails with `invalid_request` if the prefix ends in a letter or digit, or overlaps that of recipes or queues.
+    /// Other errors are those of [`Concord::delete`], with `forbidden` unless the caller may delete every such key, and
     /// `batch_too_large` above a million rows. [`Query::delete_where`] deletes a larger table in steps.
     pub fn clear(&self) -> Write<'_, Clear> {
-        self.concord.draft(Clear(KeyRange::prefix(self.key(""))))
+        self.concord.draft(Clear(own_keys(self.key(""))))
     }
+}
+
+/// Returns the keys with the prefix of a table, unless some of them may belong to something else.
+fn own_keys(prefix: String) -> Result<KeyRange, Error> {
+    let refusal = |problem: String| {
+        Error::invalid_request(format!(
+            "the prefix `{prefix}` of this table {problem}. Nothing was deleted: give the table a prefix of its own that \
+             ends in a separator such as `:`, or delete the whole range with the step `txn::prefix(..).delete()`"
+        ))
+    };
+    if prefix.ends_with(char::is_alphanumeric) {
+        return Err(refusal(format!(
+            "ends in a letter or digit, so `clear` would also delete a table such as `{prefix}_item:`"
+        )));
+    }
+    let mut roots = Kind::ALL.into_iter().map(Kind::root).chain([queue::ROOT]);
+    if let Some(root) = roots.find(|root| root.starts_with(&prefix) || prefix.starts_with(*root)) {
+        return Err(refusal(format!(
+            "overlaps `{root}`, so `clear` would delete the keys of recipes or queues"
+        )));
+    }
+    Ok(KeyRange::prefix(prefix))
 }
 
 impl<T: DeserializeOwned> Table<T> {
@@ -136,7 +161,7 @@ counts!(Scan: |page| page.count, Query: |answer| answer.data);
 
 /// The options of [`Table::clear`].
 #[derive(Debug)]
-pub struct Clear(KeyRange);
+pub struct Clear(Result<KeyRange, Error>);
 
 /// The answer to [`Table::clear`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,7 +178,7 @@ impl WriteKind for Clear {
 
     fn command(self) -> Result<Command, Error> {
         let delete = txn::Operation::Delete {
-            keys: Keys::Range(self.0),
+            keys: Keys::Range(self.0?),
             return_previous: false,
         };
         Ok(Command::Txn(Txn {

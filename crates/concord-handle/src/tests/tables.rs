@@ -54,6 +54,39 @@ async fn rows_are_counted_read_together_and_cleared() {
 }
 
 #[tokio::test]
+async fn a_clear_spares_other_tables_recipes_and_queues() {
+    on_both(|db| async move {
+        let keys = [
+            "order1",
+            "order_item:1",
+            "order:1",
+            "sequence:ids",
+            "@queue:q#job#1",
+        ];
+        db.put_many(keys.map(|key| (key, 1))).await?;
+        for (prefix, cause) in [
+            ("order", "a letter or digit"),
+            ("v2", "a letter or digit"),
+            ("größ", "a letter or digit"),
+            ("", "overlaps"),
+            ("@", "`@queue:`"),
+            ("rate-", "`rate-limiter:`"),
+            ("sequence:", "`sequence:`"),
+            ("lock:mine:", "`lock:`"),
+        ] {
+            let refused = db.table::<u32>(prefix).clear().await.unwrap_err();
+            let names_cause = refused.message().contains(cause);
+            assert!(refused.code() == "invalid_request" && names_cause, "{refused}");
+        }
+        assert_eq!(db.scan().count().await?.count, 5);
+        assert_eq!(db.table::<u32>("order:").clear().await?.count, 1);
+        assert_eq!(db.table::<u32>("locks:").clear().await?.count, 0);
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn concurrent_additions_all_count_and_keep_the_deadline() {
     on_both(|db| async move {
         let hits = db.table::<u64>("hits:").keyed::<String>();
