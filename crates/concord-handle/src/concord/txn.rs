@@ -40,9 +40,9 @@ use serde::Serialize;
 use super::bulk::Item;
 use super::condition::Predicate;
 use super::convert::{IntoValue, ttl_millis};
-use super::write::{Stores, Write, WriteKind, key_of, parts};
+use super::write::{Stores, Write, WriteKind, key_of, parts, unexpected_reply};
 use super::{Concord, LookupPage, call};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use concord_value::Doc;
 
 /// # Transactions of compares and steps
@@ -92,8 +92,8 @@ pub struct Transaction {
     compares: Vec<Result<Compare, Error>>,
     success: Vec<Step>,
     failure: Vec<Step>,
-    /// The condition without which no step runs.
-    fence: Option<When>,
+    /// The condition without which no step runs, and the error if it is false.
+    fence: Option<(When, Box<Error>)>,
 }
 
 impl Transaction {
@@ -122,7 +122,7 @@ impl Transaction {
 
     fn into_txn(self) -> Result<Txn, Error> {
         let steps = |part, steps: Vec<Step>| parts(part, steps.into_iter().map(|step| step.0));
-        let fence = self.fence.map(When::into_compare);
+        let fence = self.fence.map(|(fence, _)| fence.into_compare());
         let mut txn = Txn {
             compares: parts(
                 RequestPart::Compare,
@@ -145,10 +145,9 @@ impl Transaction {
 }
 
 impl Write<'_, Transaction> {
-    /// Lets the steps of both branches run only if this condition is true. [`Transacted::is_fenced_off`] says whether it
-    /// was false.
-    pub(crate) fn fenced(mut self, fence: impl Into<When>) -> Self {
-        self.kind.fence = Some(fence.into());
+    /// Lets the steps of both branches run only if this condition is true. Otherwise the write fails with `lost`.
+    pub(crate) fn fenced(mut self, fence: impl Into<When>, lost: Error) -> Self {
+        self.kind.fence = Some((fence.into(), Box::new(lost)));
         self
     }
 
@@ -187,10 +186,15 @@ impl WriteKind for Transaction {
         Transacted::new(revision, outcome)
     }
 
-    fn answerer(&self) -> fn(Reply) -> Option<Transacted> {
-        match self.fence {
-            Some(_) => |reply| Self::answer(reply)?.behind_fence(),
-            None => Self::answer,
+    fn fence_error(&self) -> Option<Box<Error>> {
+        self.fence.as_ref().map(|(_, lost)| lost.clone())
+    }
+
+    fn checked_answer(reply: Reply, lost: Option<Box<Error>>) -> Result<Transacted, Error> {
+        let done = Self::answer(reply).ok_or_else(unexpected_reply)?;
+        match lost {
+            Some(lost) => done.behind_fence(*lost),
+            None => Ok(done),
         }
     }
 }
@@ -545,8 +549,7 @@ pub struct Transacted {
     pub revision: Revision,
     /// The results of the steps that ran, in order.
     pub results: Vec<StepResult>,
-    /// Whether no step ran because the guard of [`Guard::txn`](crate::recipes::Guard::txn) was no longer held. Always
-    /// `false` for other transactions.
+    /// Always `false`: [`Guard::txn`](crate::recipes::Guard::txn) fails if its guard is lost.
     pub is_fenced_off: bool,
 }
 
@@ -619,26 +622,27 @@ impl Transacted {
     }
 
     /// Converts the result of a transaction with a fence to that of the steps that the caller wrote.
-    fn behind_fence(mut self) -> Option<Self> {
-        if !self.succeeded {
-            let StepResult::Transacted(fenced) = self.results.pop()? else {
-                return None;
-            };
-            (self.results, self.is_fenced_off) = (fenced.results, !fenced.succeeded);
+    fn behind_fence(mut self, lost: Error) -> Result<Self, Error> {
+        if self.succeeded {
+            return Ok(self);
         }
-        Some(self)
+        let Some(StepResult::Transacted(fenced)) = self.results.pop() else {
+            return Err(unexpected_reply());
+        };
+        if !fenced.succeeded {
+            return Err(lost);
+        }
+        self.results = fenced.results;
+        Ok(self)
     }
 
-    /// Returns the result if the guard of [`Guard::txn`](crate::recipes::Guard::txn) was still held.
+    /// Returns this result. The call is not needed, because [`Guard::txn`](crate::recipes::Guard::txn) fails if its
+    /// guard is lost.
     ///
     /// # Errors
     ///
-    /// `condition_failed` if it was not. Nothing was written.
+    /// None.
     pub fn if_held(self) -> Result<Self, Error> {
-        if self.is_fenced_off {
-            let message = "the guard of the transaction is no longer held; nothing was written";
-            return Err(Error::new(ErrorKind::ConditionFailed, message));
-        }
         Ok(self)
     }
 

@@ -183,9 +183,20 @@ pub trait WriteKind: Send {
     /// Returns the answer, if the reply belongs to this kind of command.
     fn answer(reply: Reply) -> Option<Self::Answer>;
 
-    /// Returns the function that reads the reply: [`WriteKind::answer`], unless an option changes the form of the reply.
-    fn answerer(&self) -> fn(Reply) -> Option<Self::Answer> {
-        Self::answer
+    /// If a guard fences this write, returns its error for the case that the guard is lost.
+    #[doc(hidden)]
+    fn fence_error(&self) -> Option<Box<Error>> {
+        None
+    }
+
+    /// Returns the answer to a write with this [`WriteKind::fence_error`].
+    ///
+    /// # Errors
+    ///
+    /// That error, if the guard was lost.
+    #[doc(hidden)]
+    fn checked_answer(reply: Reply, _lost: Option<Box<Error>>) -> Result<Self::Answer, Error> {
+        Self::answer(reply).ok_or_else(unexpected_reply)
     }
 
     /// Returns the key to which the puts of a transaction add. It keeps its deadline, unless a put sets one.
@@ -239,7 +250,8 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             packing,
             keeps_lifetime,
         } = self;
-        let (answer, adds_to) = (kind.answerer(), kind.adds_to());
+        let lost = kind.fence_error();
+        let adds_to = kind.adds_to();
         let mut request = kind
             .command()
             .and_then(|command| request(concord, command, idempotency_name, keeps_lifetime));
@@ -248,7 +260,7 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             (request.extension, request.keeps_lifetime) = (Some(Box::new(extension)), true);
         }
         let reply = perform(concord, request, packing, timeout);
-        Operation::waiting(reply.map(move |reply| answer(reply?).ok_or_else(unexpected_reply)))
+        Operation::waiting(reply.map(move |reply| K::checked_answer(reply?, lost)))
     }
 }
 

@@ -275,12 +275,7 @@ impl Leadership {
         } else {
             self.txn()
         };
-        let done = txn.then(put).await?;
-        if done.succeeded {
-            return Ok(done.revision);
-        }
-        let message = format!("{} has another leader now", self.name());
-        Err(Error::new(ErrorKind::ConditionFailed, message).with("token", self.token().get()))
+        Ok(txn.then(put).await?.revision)
     }
 
     /// Resigns immediately. Errors are those of [`Guard::release`].

@@ -1,7 +1,7 @@
 //! The guard of a holder: it keeps the lease alive, and fences writes.
 
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use concord_core::ids::{LeaseId, Revision};
@@ -104,8 +104,7 @@ impl Guard {
     }
 
     /// Returns a transaction that Concord applies only if this guard is still held at that moment. Otherwise no step
-    /// runs, not even those of `otherwise`, and the answer has `succeeded: false` and `is_fenced_off: true`.
-    /// [`if_held`](crate::txn::Transacted::if_held) turns that answer into an error.
+    /// runs, not even those of `otherwise`, and it fails with `condition_failed` and the detail `token`.
     ///
     /// ```
     /// # #[tokio::main]
@@ -116,7 +115,7 @@ impl Guard {
     ///
     /// let lock = db.lock("ledger").acquire().await?;
     /// let pay = lock.txn().then(key("balance").put("70")).then(key("audit").put("paid 30"));
-    /// pay.await?.if_held()?;
+    /// pay.await?;
     /// # db.shutdown().await?;
     /// # Ok(())
     /// # }
@@ -125,7 +124,9 @@ impl Guard {
         if mutant!("holder-writes-without-its-token") {
             return self.concord().txn();
         }
-        self.concord().txn().fenced(self.fence())
+        let message = format!("{} is no longer held; nothing was written", self.name());
+        let lost = Error::new(ErrorKind::ConditionFailed, message).with("token", self.token().get());
+        self.concord().txn().fenced(self.fence(), lost)
     }
 
     /// Stores a value only if this guard is still held when Concord applies the put. Returns the revision of the put.
@@ -182,14 +183,7 @@ impl Future for FencedPut<'_> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { guard, step, running } = self.get_mut();
         let running = running.get_or_insert_with(|| guard.txn().then(step.clone()).into_future());
-        let done = ready!(Pin::new(running).poll(context))?;
-        if done.succeeded {
-            return Poll::Ready(Ok(done.revision));
-        }
-        let message = format!("{} is no longer held; nothing was written", guard.name());
-        Poll::Ready(Err(
-            Error::new(ErrorKind::ConditionFailed, message).with("token", guard.token().get())
-        ))
+        Pin::new(running).poll(context).map_ok(|done| done.revision)
     }
 }
 

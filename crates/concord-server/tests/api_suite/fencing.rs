@@ -99,18 +99,20 @@ async fn no_branch_of_a_guarded_transaction_runs_after_the_loss() {
         let run = async |value: &str| {
             let txn = guard.txn().when(key(name).is_absent()).then(key(name).put(value));
             let txn = txn.otherwise(key(name).get()).otherwise(key(name).put(value));
-            txn.await.unwrap()
+            txn.await
         };
-        assert!(run("first").await.if_held().unwrap().succeeded);
-        let other = run("second").await.if_held().unwrap();
+        assert!(run("first").await.unwrap().if_held().unwrap().succeeded);
+        let other = run("second").await.unwrap();
         assert_eq!((other.succeeded, other.results.len()), (false, 2));
         assert_eq!(other.records(0)[0].text(), Some("first"));
 
         db.lease_revoke(guard.lease()).await.unwrap();
         let revision = db.revision();
-        let late = run("stale").await;
-        assert!(!late.succeeded && late.is_fenced_off && late.results.is_empty());
-        assert_eq!(late.if_held().unwrap_err().kind(), ErrorKind::ConditionFailed);
+        let late = run("stale").await.unwrap_err();
+        assert_eq!(
+            (late.kind(), late.number("token")),
+            (ErrorKind::ConditionFailed, Some(guard.token().get()))
+        );
         let refused = guard.put(name, "stale").await.unwrap_err();
         assert_eq!(
             (refused.kind(), db.revision()),

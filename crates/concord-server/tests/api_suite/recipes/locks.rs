@@ -82,8 +82,8 @@ pub(crate) async fn a_former_holder_cannot_write_under_its_lock(db: &Concord, pe
         (late.code(), late.may_have_written()),
         ("condition_failed", false)
     );
-    let late = first.txn().then(key("balance").delete()).await.unwrap();
-    assert!(!late.succeeded);
+    let late = first.txn().then(key("balance").delete()).await;
+    assert_eq!(late.unwrap_err().code(), "condition_failed");
     // The condition can be used in any transaction, also in another process.
     let sent = serde_json::json!(second.fence());
     assert_eq!(
