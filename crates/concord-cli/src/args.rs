@@ -182,7 +182,7 @@ pub(crate) enum Command {
     Changes(ChangesArgs),
     /// Return keys to their state at a revision or a time, as one new revision.
     Rollback(Box<RollbackArgs>),
-    /// Undo one revision, or the range FIRST..LAST. Keys that have changed since stay as they are.
+    /// Undo one revision, or the range FIRST..LAST. If a key has changed since, it needs a confirmation or --partial.
     Revert(Box<RevertArgs>),
     /// Print changes of keys as they happen, until stopped.
     Watch(Box<WatchArgs>),

@@ -115,7 +115,7 @@ impl Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Skip {
-    /// The key has changed after the reverted revision.
+    /// The key has changed after the reverted revision, and does not have its earlier content.
     ChangedLater,
     /// The key is or was a place in the queue of a lock or an election.
     Lock,
@@ -187,7 +187,8 @@ impl Counts {
     }
 }
 
-/// A checksum of the writes of a plan, and of the versions that they replace. Its text has 16 hexadecimal digits.
+/// A checksum of the writes of a plan, of the versions that they replace, and of the keys that it skips because they have
+/// changed since. Its text has 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlanId(u64);
 

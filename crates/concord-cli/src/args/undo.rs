@@ -46,6 +46,9 @@ pub(crate) struct RevertArgs {
     /// The same as PREFIX.
     #[arg(long)]
     pub(crate) prefix: Option<String>,
+    /// With --yes, skip the keys that have changed since, and write the others. Otherwise exit with 5 for such a key.
+    #[arg(long)]
+    pub(crate) partial: bool,
     #[command(flatten)]
     pub(crate) undo: UndoArgs,
     #[command(flatten)]

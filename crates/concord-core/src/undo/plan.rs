@@ -68,6 +68,8 @@ pub struct Extent {
     pub added_bytes: u64,
     /// The same of the records that it replaces or deletes.
     pub removed_bytes: u64,
+    /// The number of keys that it skips as [`Skip::ChangedLater`].
+    pub changed_later: u64,
 }
 
 impl Planner<'_> {
@@ -146,7 +148,7 @@ impl Planner<'_> {
             };
             let flow = match is_unchanged {
                 true => draft.visit(key, self.now.get(key), change.previous()),
-                false => draft.skip(key, Skip::ChangedLater),
+                false => draft.visit_changed(key, change.previous()),
             };
             if flow.is_break() {
                 break;
@@ -210,6 +212,21 @@ impl<'a> Draft<'a> {
         match self.present.decide(key, now, then) {
             Ok(None) => ControlFlow::Continue(()),
             Ok(Some(action)) => self.write(key, action, now, then),
+            Err(reason) => self.skip(key, reason),
+        }
+    }
+
+    /// Visits a key that has changed after the reverted revisions. A revert never writes it.
+    fn visit_changed(&mut self, key: &[u8], then: Option<RecordRef<'_>>) -> ControlFlow<()> {
+        match self.present.decide(key, self.planner.now.get(key), then) {
+            Ok(None) => ControlFlow::Continue(()),
+            // The later change is the only reason for this skip.
+            Ok(Some(_)) | Err(Skip::Leased) => {
+                self.extent.changed_later += 1;
+                // A confirmation allows only the part that its dry run has shown.
+                self.report.plan = self.report.plan.with(key, [0, 0]);
+                self.skip(key, Skip::ChangedLater)
+            }
             Err(reason) => self.skip(key, reason),
         }
     }

@@ -10,14 +10,17 @@ use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadPlan;
 use concord_core::undo::{PlanId, Report};
 use concord_query::when::When;
+use tokio::time::Instant;
 
 use super::operation::Operation;
 use super::{Concord, call};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::limits::REQUEST_TIMEOUT_MAX;
 
 /// The default length of each list in a report.
 const LISTED_DEFAULT: usize = 1_000;
+/// How often an undo is planned, if other clients change its keys before it is applied.
+pub(super) const ATTEMPTS_MAX: usize = 8;
 
 /// A point in the history. A [`Revision`], a [`When`], a [`SystemTime`] and a [`Duration`] (ago) convert to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,19 +121,23 @@ impl Concord {
             last: None,
             invalid: None,
             is_dry_run: false,
+            allows_part: false,
             plan: self.read_plan(),
         }
     }
 
-    /// Undoes the one request that made a revision. Keys that have changed since stay as they are, and the report
-    /// lists them. All else is as for [`Concord::rollback`].
+    /// Undoes the one request that made a revision.
+    ///
+    /// If one of its keys has changed since, and does not have its earlier content, the revert fails with
+    /// `condition_failed` and the detail `changed_later`. With [`Undo::confirm`] or [`Undo::partial`], it skips such keys
+    /// instead. All else is as for [`Concord::rollback`].
     pub fn revert(&self, revision: Revision) -> Undo<'_> {
         let mut undo = self.rollback_all(revision);
         undo.request.reverts = true;
         undo
     }
 
-    /// Like [`Concord::revert`], for several revisions. Keys that have changed after the last one stay as they are.
+    /// Like [`Concord::revert`], for several revisions. Only a change after the last one counts as a later change.
     ///
     /// The caller must be able to read all keys, or all with the [`Undo::prefix`].
     pub fn revert_range(&self, revisions: RangeInclusive<Revision>) -> Undo<'_> {
@@ -152,6 +159,7 @@ pub struct Undo<'a> {
     last: Option<Revision>,
     invalid: Option<Error>,
     is_dry_run: bool,
+    allows_part: bool,
     plan: ReadPlan,
 }
 
@@ -165,6 +173,12 @@ impl Undo<'_> {
     /// Makes exactly the writes of the dry run that reported this plan, or fails with `condition_failed`.
     pub fn confirm(mut self, plan: PlanId) -> Self {
         self.request.confirmed = Some(plan);
+        self
+    }
+
+    /// Lets a revert skip the keys that have changed since, and write the others. This can undo half of a transaction.
+    pub fn partial(mut self) -> Self {
+        self.allows_part = true;
         self
     }
 
@@ -202,6 +216,27 @@ impl Undo<'_> {
         self.request.range = self.request.range.intersection(range);
         self
     }
+
+    /// Confirms the plan of a dry run. That is how a node is told to write a part, so nodes of every release can do it.
+    async fn run_partly(mut self) -> Result<Report, Error> {
+        self.allows_part = false;
+        let deadline = Instant::now() + self.plan.timeout;
+        let left = || deadline.saturating_duration_since(Instant::now());
+        // A rejection can use up an idempotency key.
+        let may_repeat = self.request.idempotency_key.is_none();
+        let mut attempts = 1;
+        loop {
+            let preview = self.clone().timeout(left()).limit(0).dry_run().await?;
+            let done = self.clone().timeout(left()).confirm(preview.plan).await;
+            let is_outdated = done
+                .as_ref()
+                .is_err_and(|error| error.kind() == ErrorKind::ConditionFailed);
+            if !is_outdated || !may_repeat || attempts == ATTEMPTS_MAX {
+                return done;
+            }
+            attempts += 1;
+        }
+    }
 }
 
 impl<'a> IntoFuture for Undo<'a> {
@@ -209,6 +244,9 @@ impl<'a> IntoFuture for Undo<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
+        if self.allows_part && self.request.reverts && !self.is_dry_run && self.request.confirmed.is_none() {
+            return Operation::waiting(self.run_partly());
+        }
         match (self.invalid, self.is_dry_run, self.last) {
             (Some(invalid), ..) => Operation::ready(Err(invalid)),
             (None, true, Some(last)) => {

@@ -91,6 +91,9 @@ undo_body! {
         last_revision: Option<u64>,
         /// Only keys with this prefix.
         prefix: Option<String>,
+        /// Skip the keys that have changed since, and write the others. `confirm` allows that too.
+        #[serde(default)]
+        partial: bool,
     }
 }
 
@@ -217,7 +220,7 @@ pub(crate) async fn rollback(
     body.run(undo.timeout(common.timeout(&app)?), idempotency).await
 }
 
-/// Undoes one revision, or a range of them. Keys that have changed since stay as they are.
+/// Undoes one revision, or a range of them. If a key has changed since, it needs `confirm` or `partial`.
 #[utoipa::path(
     post, path = "/api/v1/revert", tag = "kv",
     params(WriteParams, IdempotencyParams),
@@ -235,5 +238,6 @@ pub(crate) async fn revert(
     let last = Revision::new(body.last_revision.unwrap_or(body.revision));
     let undo = app.concord.revert_range(Revision::new(body.revision)..=last);
     let undo = undo.prefix(body.prefix.as_deref().unwrap_or_default());
+    let undo = if body.partial { undo.partial() } else { undo };
     body.run(undo.timeout(common.timeout(&app)?), idempotency).await
 }

@@ -199,7 +199,12 @@ fn exchanges_of_the_past() -> Vec<Exchange> {
         ("get", "/api/v1/changes", "/changes?with_authors", Json::Null),
         ("get", "/api/v1/deleted", "/deleted", Json::Null),
         ("post", "/api/v1/rollback", "/rollback", preview),
-        ("post", "/api/v1/revert", "/revert", json!({"revision": 3})),
+        (
+            "post",
+            "/api/v1/revert",
+            "/revert",
+            json!({"revision": 3, "partial": true}),
+        ),
     ]
 }
 

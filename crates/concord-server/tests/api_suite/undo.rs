@@ -71,7 +71,9 @@ pub(crate) async fn a_rollback_is_previewed_confirmed_and_watched(db: &Concord, 
     assert_eq!((listed.revision, listed.counts), (done.revision, done.counts));
     assert!(db.revision_at(listed.time.unwrap()).await.unwrap() >= done.revision);
     db.put("u/deleted", "later").await.unwrap();
-    let reverted = db.revert(done.revision).await.unwrap();
+    let refused = refusal(db.revert(done.revision).await);
+    assert_eq!(refused.number("changed_later"), Some(1), "{refused}");
+    let reverted = db.revert(done.revision).partial().await.unwrap();
     assert_eq!(
         reverted.skipped_keys,
         [(Key::new("u/deleted").unwrap(), Skip::ChangedLater)]
@@ -161,6 +163,58 @@ pub(crate) async fn indexes_and_quotas_see_an_undo_as_ordinary_writes(db: &Conco
     db.revert(mistake).await.unwrap();
     assert_eq!(found(other.lookup("mail")).await, "undone:u/1 undone:u/2");
     assert_eq!(used().await, 2);
+}
+
+#[tokio::test]
+async fn a_revert_is_whole_unless_a_part_is_allowed() {
+    let cluster = Cluster::start(1).await;
+    let db = cluster.node(0);
+    for way in ["earlier content", "prefix", "confirm", "partial", "partial batch"] {
+        db.put_many([("a", "100"), ("b", "0")]).await.unwrap();
+        let transfer = db.put_many([("a", "70"), ("b", "30")]).await.unwrap().revision;
+        let last = db.put("other", way).await.unwrap().revision;
+        let later = db.put("b", "31").await.unwrap().revision;
+        let revert = db.revert(transfer);
+        for whole in [
+            revert.clone(),
+            revert.clone().batch(None),
+            db.revert_range(transfer..=last),
+        ] {
+            let refused = refusal(whole.await);
+            assert_eq!(
+                (refused.kind(), db.revision()),
+                (ErrorKind::ConditionFailed, later)
+            );
+            assert!(refused.message().contains("such as `b`"), "{refused}");
+        }
+        let preview = revert.clone().dry_run().await.unwrap();
+        let (allowed, skipped) = match way {
+            "earlier content" => {
+                db.put("b", "0").await.unwrap();
+                (revert, 0)
+            }
+            "prefix" => (revert.prefix("a"), 0),
+            "confirm" => (revert.confirm(preview.plan), 1),
+            "partial" => (revert.partial(), 1),
+            _ => (revert.partial().batch(None), 1),
+        };
+        let done = allowed.await.unwrap();
+        assert_eq!((done.counts.changed, done.skipped), (1, skipped), "{way}");
+        assert_eq!(db.get("a").await.unwrap().data.unwrap().text(), Some("100"));
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_later_change_of_a_sequence_does_not_stop_a_revert() {
+    let cluster = Cluster::start(1).await;
+    let db = cluster.node(0);
+    let mistake = db.put_many([("order", 1), ("sequence:orders", 1)]).await.unwrap();
+    db.put("sequence:orders", 2).await.unwrap();
+    let done = db.revert(mistake.revision).await.unwrap();
+    let sequence = (Key::new("sequence:orders").unwrap(), Skip::Sequence);
+    assert_eq!((done.counts.deleted, done.skipped_keys), (1, vec![sequence]));
+    cluster.stop().await;
 }
 
 #[tokio::test]

@@ -95,7 +95,9 @@ async fn a_range_of_revisions_is_reverted_from_memory_and_from_the_archive() {
     fails(node, &words("revert 8..5 --yes"), 4, "write 5..8");
     fails(node, &words("revert 5..99 --yes"), 4, "future_revision");
     fails(node, &words("revert 5.. --yes"), 2, "FIRST..LAST");
-    assert_eq!(all(node, "revert 5..8 --yes; get b"), "good");
+    fails(node, &words("revert 5..8 --yes"), 5, "such as `a/2`");
+    fails(node, &words("revert 5..8 --yes --batches"), 5, "`partial`");
+    assert_eq!(all(node, "revert 5..8 --yes --partial; get b"), "good");
     for command in [
         "export",
         "changes",

@@ -52,6 +52,7 @@ pub(crate) async fn rollback(
 /// `concord revert`
 pub(crate) async fn revert(Session { db, out, .. }: &mut Session, args: &RevertArgs) -> Result<(), CliError> {
     let undo = db.revert_range(args.revision.clone());
+    let undo = if args.partial { undo.partial() } else { undo };
     run(
         out,
         undo.given(args.prefix.as_ref().or(args.positional.as_ref()), Undo::prefix),
@@ -91,6 +92,8 @@ async fn run(out: &mut Out, undo: Undo<'_>, args: &UndoArgs) -> Result<(), CliEr
     let stage = if asks { Stage::Confirmed } else { Stage::Done };
     match undo.clone().given(confirmed, Undo::confirm).await {
         Err(error) if error.kind() == ErrorKind::BatchTooLarge && args.batches => {
+            // The node has checked the confirmed plan, which allows a part.
+            let undo = if confirmed.is_some() { undo.partial() } else { undo };
             batches(out, undo, stage).await
         }
         Err(error) if error.kind() == ErrorKind::BatchTooLarge => Err(stopped(error, "use --batches")),

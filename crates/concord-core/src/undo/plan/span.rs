@@ -8,7 +8,6 @@ use crate::ids::Revision;
 use crate::policy::Caller;
 use crate::record::RecordRef;
 use crate::record::cell::stored;
-use crate::undo::Skip;
 use crate::view::{ReadView, past};
 
 impl Planner<'_> {
@@ -45,7 +44,7 @@ impl Planner<'_> {
             }
             let flow = match self.is_as_left(key, left, last) {
                 true => draft.visit(key, self.now.get(key), then),
-                false => draft.skip(key, Skip::ChangedLater),
+                false => draft.visit_changed(key, then),
             };
             if flow.is_break() {
                 break;

@@ -46,11 +46,13 @@ async function execute(path, body, plan, progress) {
     const done = await unless(post("POST", path, { ...fixed, confirm: plan.plan }), "condition_failed");
     return done && writes(done);
   }
+  // The user has confirmed a preview that skips keys.
+  const part = body.revision && plan.skipped > 0 && { partial: true };
   let [written, from] = [0, undefined];
   do {
     const bar = h("progress", { value: written, max: writes(plan), "aria-label": "Written keys" });
     put(progress, bar, ` ${number(written)} of ${counted(writes(plan), "key")} written. Keep this tab open.`);
-    const done = await post("POST", path, { ...fixed, batch: true, from });
+    const done = await post("POST", path, { ...fixed, ...part, batch: true, from });
     [written, from] = [written + writes(done), done.next];
   } while (from);
   return written;

@@ -10,9 +10,10 @@ use concord_core::ids::Revision;
 use concord_core::key::KeyRange;
 use concord_core::limits::{UNDO_BYTES_MAX, UNDO_LISTED_MAX};
 use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
+use concord_core::plural::counted;
 use concord_core::reply::Reply;
 use concord_core::request::{Idempotency, Request};
-use concord_core::undo::{Counts, Extent, Planned, Planner, Report, Target, Undo};
+use concord_core::undo::{Counts, Extent, Planned, Planner, Report, Skip, Target, Undo};
 use concord_core::view::ReadView;
 use concord_node::archive::{Earlier, Purpose, Scope};
 use concord_node::authorizer::keys_of;
@@ -22,11 +23,8 @@ use concord_node::service::AuthorizedView;
 use tokio::time::Instant;
 
 use super::Local;
-use crate::concord::undo::UndoRequest;
+use crate::concord::undo::{ATTEMPTS_MAX, UndoRequest};
 use crate::error::{Error, ErrorKind};
-
-/// How often an undo is planned, if other clients change its keys before it is applied.
-const ATTEMPTS_MAX: usize = 8;
 
 /// The past that an undo restores.
 struct Then {
@@ -131,7 +129,7 @@ impl Local {
         })
     }
 
-    /// Before the first of several batches: checks that all of them fit, and keeps the past for the others.
+    /// Before the first of several batches: checks that all of them are allowed and fit, and keeps the past for the others.
     async fn begin_batches(
         &self,
         seen: &AuthorizedView,
@@ -147,10 +145,10 @@ impl Local {
         }
         let whole = UndoRequest {
             is_batch: false,
-            listed_max: 0,
             ..request.clone()
         };
-        let (_, extent) = self.plan_undo(seen, then, batch.target, &whole, deadline).await?;
+        let (planned, extent) = self.plan_undo(seen, then, batch.target, &whole, deadline).await?;
+        check_whole(&planned.report, &extent, request)?;
         fit::check_room(&extent, seen.view())?;
         self.keep_view(&then.name, (!then.is_archived).then_some(&*then.view))
     }
@@ -260,11 +258,31 @@ fn check(
             "the keys have changed since the dry run, and nothing was written: look at a new dry run";
         return Err(Error::new(ErrorKind::ConditionFailed, message));
     }
-    if writes && report.is_too_large {
+    if !writes {
+        return Ok(());
+    }
+    check_whole(report, extent, request)?;
+    if report.is_too_large {
         fit::check_room(extent, now)?;
         return Err(fit::too_large(report, extent));
     }
     Ok(())
+}
+
+/// Checks that a revert leaves out no key that has changed since, unless the caller has confirmed its plan.
+fn check_whole(report: &Report, extent: &Extent, request: &UndoRequest) -> Result<(), Error> {
+    if extent.changed_later == 0 || request.confirmed.is_some() {
+        return Ok(());
+    }
+    let mut skipped = report.skipped_keys.iter();
+    let first = skipped.find(|(_, reason)| *reason == Skip::ChangedLater);
+    let example = first.map_or_else(String::new, |(key, _)| format!(", such as `{key}`"));
+    let message = format!(
+        "the revert would undo only a part, because of later changes to {}{example}. Nothing was written: revert the \
+         later revisions too, confirm the plan of a dry run, or allow a part with the option `partial`",
+        counted(extent.changed_later, "key")
+    );
+    Err(Error::new(ErrorKind::ConditionFailed, message).with("changed_later", extent.changed_later))
 }
 
 /// Returns whether the caller may write and delete every key of the range. Its rollback then also undoes what is
