@@ -62,6 +62,8 @@ pub(crate) struct Found {
     pub(crate) is_in_variant: bool,
     /// Whether the last step is a field of a struct, and neither an `Option` nor a list.
     pub(crate) is_required: bool,
+    /// Whether the type has asked for text where the probe has ended.
+    pub(crate) is_text: bool,
     /// Tells the last field from the others of a derived struct.
     field: Option<u64>,
     /// The number of variants of an enum at the end of the path.
@@ -208,7 +210,16 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     scalars! {
         deserialize_bool deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128 deserialize_u16
         deserialize_u32 deserialize_u64 deserialize_u128 deserialize_f32 deserialize_f64 deserialize_char
-        deserialize_str deserialize_string deserialize_unit
+        deserialize_unit
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.found.borrow_mut().is_text = true;
+        self.deserialize_char(visitor)
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_str(visitor)
     }
 
     serde::forward_to_deserialize_any!(identifier ignored_any unit_struct);

@@ -259,13 +259,16 @@ fn may_be_string<T: DeserializeOwned>() -> bool {
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Does [`Table::ensure_index`], and first checks the index against `T`.
     ///
-    /// | the path leads to | unique index | other index |
-    /// | --- | --- | --- |
-    /// | no field of `T` | `invalid_request` | `invalid_request` |
-    /// | a struct, a map, an enum with data, a `SystemTime`, a time in parts, or bytes | `invalid_request` | warning |
-    /// | a time of `jiff` or `chrono`, whose text is not in the order of time | warning | warning |
-    /// | a tuple or an array, whose items count one by one | warning | warning |
-    /// | a field with an `alias` that the index does not read | warning | warning |
+    /// | the path leads to | result |
+    /// | --- | --- |
+    /// | no field of `T` | `invalid_request` |
+    /// | a struct, a map, an enum with data, a `SystemTime`, a time in parts, or bytes | `invalid_request` |
+    /// | a time of `jiff` or `chrono`, whose text is not in the order of time | warning |
+    /// | a tuple or an array, whose items count one by one | warning |
+    /// | a field with an `alias` that the index does not read | `invalid_request` if a stored row has that name, and otherwise a warning |
+    ///
+    /// For such an alias, the call reads the whole table. Afterwards, a lookup of a table through this handle fails with
+    /// `invalid_request` if it has a [`Time`] for a field that `T` stores as text.
     ///
     /// A path that `T` only writes is accepted. So is one that stored rows have, with a warning.
     /// [`EnsureIndex::unchecked`] skips all checks.

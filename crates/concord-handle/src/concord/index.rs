@@ -19,6 +19,7 @@ use futures::Stream;
 use futures::stream::{self, TryStreamExt as _};
 use serde::Serialize;
 
+use super::index_value::Content;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::write::{Write, WriteKind};
@@ -134,7 +135,7 @@ impl Concord {
             request,
             leading: None,
             equal: None,
-            has_bytes: false,
+            contents: Contents::default(),
             table: None,
             keys_only: false,
             cursor: None,
@@ -325,7 +326,7 @@ pub struct Lookup<'a> {
     leading: Option<Literal>,
     /// The values of the fields after `leading`.
     equal: Option<Literal>,
-    has_bytes: bool,
+    contents: Contents,
     /// The prefix of the table that looks up.
     table: Option<&'a str>,
     keys_only: bool,
@@ -368,12 +369,10 @@ impl<'a> Lookup<'a> {
     ///
     /// The value is converted by [`IndexValue::of`]. Another call adds further fields.
     pub fn within(mut self, leading: impl Serialize) -> Self {
+        let leading = IndexValue::of(leading);
+        self.contents.leading = self.contents.leading.followed_by(leading.content());
         let fields = self.leading.take().map(IndexValue::from).into_iter();
-        match fields
-            .chain([IndexValue::of(leading)])
-            .collect::<IndexValue>()
-            .literal()
-        {
+        match fields.chain([leading]).collect::<IndexValue>().literal() {
             Ok(leading) => self.leading = Some(leading),
             Err(invalid) => self.request = Err(invalid),
         }
@@ -388,7 +387,7 @@ impl<'a> Lookup<'a> {
 
     /// Returns the request with all options so far, for the rows of a table.
     pub(crate) fn request_of_rows(&self) -> Result<IndexRequest, Error> {
-        self.check_no_bytes()?;
+        self.check_values()?;
         Ok(narrowed(
             self.request.clone()?,
             self.leading.clone(),
@@ -396,13 +395,22 @@ impl<'a> Lookup<'a> {
         ))
     }
 
-    fn check_no_bytes(&self) -> Result<(), Error> {
-        if self.has_bytes {
+    fn check_values(&self) -> Result<(), Error> {
+        let Contents {
+            leading,
+            equal,
+            bounds,
+        } = self.contents;
+        let values = leading.followed_by(equal).followed_by(bounds);
+        if values.has_bytes {
             return Err(Error::invalid_request(
                 "a row holds no bytes: store the field as text, such as a UUID or base64, and look that text up",
             ));
         }
-        Ok(())
+        match &self.request {
+            Ok(request) => self.concord.check_times(request.name.as_str(), values),
+            Err(invalid) => Err(invalid.clone()),
+        }
     }
 
     /// Returns only records with this value, in the order of their keys. In an index of several fields, it is that of the
@@ -412,7 +420,7 @@ impl<'a> Lookup<'a> {
     /// `invalid_request` if the index has no such field, or if a bound precedes `equal`.
     pub fn equal(mut self, value: impl Into<IndexValue>) -> Self {
         let value = value.into();
-        self.has_bytes |= value.has_bytes();
+        self.contents.equal = self.contents.equal.followed_by(value.content());
         self.request = self.request.and_then(|request| {
             if (&request.from, &request.to) != (&Bound::Unbounded, &Bound::Unbounded) {
                 return Err(Error::invalid_request(
@@ -447,7 +455,7 @@ impl<'a> Lookup<'a> {
 
     fn bounded(mut self, value: impl Into<IndexValue>, set: impl FnOnce(&mut IndexRequest, Literal)) -> Self {
         let value = value.into();
-        self.has_bytes |= value.has_bytes();
+        self.contents.bounds = self.contents.bounds.merged(value.content());
         self.request = self.request.and_then(|mut request| {
             set(&mut request, value.literal()?);
             Ok(request)
@@ -544,7 +552,7 @@ impl<'a> IntoFuture for Lookup<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let usable = self.table.map_or(Ok(()), |_| self.check_no_bytes());
+        let usable = self.table.map_or(Ok(()), |_| self.check_values());
         call::checked(usable.and(self.request), |request| {
             let (concord, plan) = (self.concord, self.plan);
             let table = self.table.map(|prefix| (prefix, request.name.clone()));
@@ -558,6 +566,14 @@ impl<'a> IntoFuture for Lookup<'a> {
             }
         })
     }
+}
+
+/// What the values of a lookup contain, in the order of their fields.
+#[derive(Clone, Copy, Debug, Default)]
+struct Contents {
+    leading: Content,
+    equal: Content,
+    bounds: Content,
 }
 
 /// Returns the fields of both values. A single one stays as it is.

@@ -15,6 +15,7 @@ use concord_value::row::Presence;
 use tracing::subscriber::NoSubscriber;
 
 use super::index_samples::Samples;
+use super::index_value::Content;
 use crate::error::{Error, ErrorKind};
 use crate::shape::has_ignored_value;
 
@@ -33,6 +34,8 @@ pub(super) struct Guard {
     pub(super) opaque: Vec<Vec<PathStep>>,
     pub(super) unproven: Vec<Unproven>,
     pub(super) samples: Samples,
+    /// For each field of the index: its path, if the type stores it as text.
+    pub(super) text_fields: Vec<Option<String>>,
 }
 
 /// A field that no stored row has shown.
@@ -55,7 +58,24 @@ pub(super) struct Written<'a> {
 
 impl Guard {
     pub(super) fn is_empty(&self) -> bool {
-        self.opaque.is_empty() && self.unproven.is_empty() && self.samples.is_empty()
+        self.opaque.is_empty()
+            && self.unproven.is_empty()
+            && self.samples.is_empty()
+            && self.text_fields.iter().all(Option::is_none)
+    }
+
+    /// Rejects a lookup that compares text with a [`Time`](crate::table::Time), and so would find all rows or none.
+    pub(super) fn check_times(&self, index: &str, values: Content) -> Result<(), Error> {
+        let mut fields = (0_u32..).zip(&self.text_fields);
+        let compared = fields.find(|(position, path)| path.is_some() && values.is_time(*position));
+        let Some((_, Some(path))) = compared else {
+            return Ok(());
+        };
+        let message = format!(
+            "index {index}: `{path}` is stored as text, which cannot be compared with a `Time`: store the field as \
+             `table::Time`"
+        );
+        Err(Error::invalid_request(message).with("index", index.to_owned()))
     }
 
     /// Rejects a row with a value that the index would ignore, if it is unique.

@@ -7,19 +7,71 @@ use concord_value::{Doc, IntoValue as _};
 use serde::Serialize;
 
 use crate::error::Error;
+use crate::table::Time;
 
 /// A value to look up: a boolean, number, text or bytes, or a tuple of these for an index of several fields. Numbers
 /// are compared by their exact value. There is no conversion between types: `"1"` is not `1`.
 ///
 /// `None` finds the records in which a field of such an index is missing or null.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct IndexValue(Result<Literal, String>, Content);
 
-/// Whether a field is bytes. The constant does not show it, because a tuple is bytes too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Content {
-    Json,
-    Bytes,
+/// What the constant of a value does not show of its fields: a tuple is bytes too, and a time is a number.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Content {
+    fields: u32,
+    pub(super) has_bytes: bool,
+    /// One bit for each field, from the lowest, that is set for a [`Time`].
+    times: u32,
+}
+
+impl Content {
+    const JSON: Self = Self {
+        fields: 1,
+        has_bytes: false,
+        times: 0,
+    };
+    const BYTES: Self = Self {
+        has_bytes: true,
+        ..Self::JSON
+    };
+    const TIME: Self = Self {
+        times: 1,
+        ..Self::JSON
+    };
+
+    /// Returns the content of these fields and the next ones.
+    pub(super) const fn followed_by(self, next: Self) -> Self {
+        Self {
+            fields: self.fields.saturating_add(next.fields),
+            has_bytes: self.has_bytes || next.has_bytes,
+            times: self.times | next.times.unbounded_shl(self.fields),
+        }
+    }
+
+    /// Returns the content of two values for the same fields, such as two bounds.
+    pub(super) fn merged(self, other: Self) -> Self {
+        Self {
+            fields: self.fields.max(other.fields),
+            has_bytes: self.has_bytes || other.has_bytes,
+            times: self.times | other.times,
+        }
+    }
+
+    pub(super) const fn has_time(self) -> bool {
+        self.times != 0
+    }
+
+    pub(super) const fn is_time(self, position: u32) -> bool {
+        self.times.unbounded_shr(position) & 1 == 1
+    }
+}
+
+/// A time equals its number.
+impl PartialEq for IndexValue {
+    fn eq(&self, other: &Self) -> bool {
+        self.0 == other.0 && self.1.has_bytes == other.1.has_bytes
+    }
 }
 
 impl IndexValue {
@@ -39,6 +91,10 @@ impl IndexValue {
     pub fn of(value: impl Serialize) -> Self {
         let stored = Doc(value).into_value().map_err(unfit);
         let document = stored.and_then(|stored| Document::decode(stored.bytes()).map_err(unfit));
+        let mut content = Content::JSON;
+        if let Ok(Document::Array(fields)) = &document {
+            content.fields = u32::try_from(fields.len()).unwrap_or(u32::MAX);
+        }
         let literal = document.and_then(|document| {
             let Document::Array(fields) = document else {
                 return scalar(document);
@@ -46,11 +102,11 @@ impl IndexValue {
             let fields: Result<Vec<_>, _> = fields.into_iter().map(scalar).collect();
             Ok(tuple(&fields?))
         });
-        Self(literal, Content::Json)
+        Self(literal, content)
     }
 
-    pub(super) fn has_bytes(&self) -> bool {
-        self.1 == Content::Bytes
+    pub(super) const fn content(&self) -> Content {
+        self.1
     }
 
     pub(crate) fn literal(self) -> Result<Literal, Error> {
@@ -80,7 +136,7 @@ fn scalar(document: Document) -> Result<Literal, String> {
 
 impl From<Literal> for IndexValue {
     fn from(literal: Literal) -> Self {
-        Self(Ok(literal), Content::Json)
+        Self(Ok(literal), Content::JSON)
     }
 }
 
@@ -107,7 +163,7 @@ fn integer(value: impl TryInto<i64> + TryInto<u64> + Copy) -> IndexValue {
         (_, Ok(value)) => Literal::Integer(value.into()).into(),
         (Err(_), Err(_)) => IndexValue(
             Err("an integer in a lookup must fit into 64 bits".into()),
-            Content::Json,
+            Content::JSON,
         ),
     }
 }
@@ -118,8 +174,14 @@ impl From<f64> for IndexValue {
         let finite = Finite::new(value).map(Literal::Float);
         Self(
             finite.ok_or_else(|| "a float in a lookup must be finite".into()),
-            Content::Json,
+            Content::JSON,
         )
+    }
+}
+
+impl From<Time> for IndexValue {
+    fn from(time: Time) -> Self {
+        Self(integer(time.as_micros()).0, Content::TIME)
     }
 }
 
@@ -143,7 +205,7 @@ impl From<String> for IndexValue {
 
 impl From<&[u8]> for IndexValue {
     fn from(value: &[u8]) -> Self {
-        Self(Ok(literal_of_bytes(value)), Content::Bytes)
+        Self(Ok(literal_of_bytes(value)), Content::BYTES)
     }
 }
 
@@ -156,8 +218,10 @@ impl<T: Into<Self>> From<Option<T>> for IndexValue {
 /// Collects the values of the leading fields of an index.
 impl FromIterator<Self> for IndexValue {
     fn from_iter<I: IntoIterator<Item = Self>>(fields: I) -> Self {
-        let mut content = Content::Json;
-        let fields = fields.into_iter().inspect(|field| content = content.max(field.1));
+        let mut content = Content::default();
+        let fields = fields
+            .into_iter()
+            .inspect(|field| content = content.followed_by(field.1));
         let fields: Result<Vec<_>, _> = fields.map(|field| field.0).collect();
         Self(fields.map(|fields| tuple(&fields)), content)
     }

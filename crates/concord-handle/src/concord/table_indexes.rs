@@ -15,6 +15,7 @@ use parking_lot::RwLock;
 use serde::Serialize;
 
 use super::index_guard::{Guard, Written};
+use super::index_value::Content;
 use super::{Concord, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
 
@@ -55,6 +56,17 @@ impl Concord {
             type_name: type_name::<T>(),
             presence: &|path| presence(row, path),
         })
+    }
+
+    /// Rejects a lookup with a `Time` for a field that the type of its table stores as text.
+    pub(super) fn check_times(&self, index: &str, values: Content) -> Result<(), Error> {
+        if !values.has_time() {
+            return Ok(());
+        }
+        let guards = self.background().table_indexes.guards.read();
+        guards
+            .get(index)
+            .map_or(Ok(()), |guard| guard.check_times(index, values))
     }
 
     /// Returns the page of a table's lookup, unless it has no row because the index is that of another table.

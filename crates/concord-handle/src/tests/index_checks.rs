@@ -132,12 +132,12 @@ async fn each_path_gets_its_documented_verdict() {
         ("$.others.city", ERROR, ERROR, "write `[*]`"),
         ("$.userName.first", ERROR, ERROR, "no such part"),
         ("$.state.Hold.by", ERROR, ERROR, "are `Free`, `Held`"),
-        ("$.home", ERROR, "warning", "is an object"),
-        ("$.others", ERROR, "warning", "is an object"),
-        ("value.labels", ERROR, "warning", "is an object"),
-        ("$.state", ERROR, "warning", "variants with data"),
-        ("$.bytes", ERROR, "warning", "list of bytes"),
-        ("($.userName, $.std)", ERROR, "warning", "`table::Time`"),
+        ("$.home", ERROR, ERROR, "is an object"),
+        ("$.others", ERROR, ERROR, "is an object"),
+        ("value.labels", ERROR, ERROR, "is an object"),
+        ("$.state", ERROR, ERROR, "variants with data"),
+        ("$.bytes", ERROR, ERROR, "list of bytes"),
+        ("($.userName, $.std)", ERROR, ERROR, "`table::Time`"),
         ("$.jiff", "warning", "warning", "`table::Time`"),
         ("$.chrono", "warning", "warning", "`table::Time`"),
         ("$.pair", "warning", "warning", "each item"),
@@ -190,6 +190,67 @@ async fn times_in_parts_are_rejected_also_beside_a_flattened_field() {
     );
     assert!(verdict::<Flat>(&db, "$.at", true).await.starts_with(ERROR));
     assert_eq!(verdict::<Flat>(&db, "$.city", true).await, "ok");
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn one_stored_row_with_an_alias_needs_an_index_of_both_names() {
+    #[derive(Serialize, Deserialize)]
+    struct Row {
+        #[serde(alias = "mail")]
+        email: String,
+    }
+    let db = open().await;
+    let rows = (0..1_200).map(|id| (format!("t:{id:04}"), format!(r#"{{"email": "{id}"}}"#)));
+    db.put_many(rows).await.unwrap();
+    assert!(verdict::<Row>(&db, "$.email", true).await.starts_with("warning"));
+    db.put("t:0600", r#"{"mail": "600"}"#).await.unwrap();
+    for is_unique in [true, false] {
+        let found = verdict::<Row>(&db, "$.email", is_unique).await;
+        assert!(found.starts_with(ERROR) && found.contains("t:0600"), "{found}");
+        let both = "has(value.email) ? value.email : value.mail";
+        assert_eq!(verdict::<Row>(&db, both, is_unique).await, "ok");
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_time_is_no_bound_of_a_field_that_is_text() {
+    #[derive(Serialize, Deserialize)]
+    struct Row {
+        org: u8,
+        at: Time,
+        due: chrono::DateTime<chrono::Utc>,
+    }
+    let db = open().await;
+    let table = db.table::<Row>("t:");
+    table
+        .ensure_typed_index("i", "($.org, $.at, $.due)")
+        .await
+        .unwrap();
+    let at = Time::from_micros(1);
+    let row = Row {
+        org: 7,
+        at,
+        due: chrono::DateTime::UNIX_EPOCH,
+    };
+    table.put("a", &row).await.unwrap();
+    let lookup = || table.lookup("i");
+    let in_tx = db.transaction(async |tx| tx.lookup(&table, "i").equal((7, at)).before(at).await);
+    for refused in [
+        lookup().within((7, at)).before(at).await.err(),
+        lookup().equal(7).equal(at).after(at).await.err(),
+        lookup().equal((7, at, at)).await.err(),
+        in_tx.await.err(),
+    ] {
+        let refused = refused.unwrap();
+        assert!(
+            refused.code() == ERROR && refused.message().contains("`$.due`"),
+            "{refused}"
+        );
+    }
+    assert_eq!(lookup().within(7).upto(at).await.unwrap().len(), 1);
+    assert_eq!(lookup().equal((7, at)).before("1971").await.unwrap().len(), 1);
     db.shutdown().await.unwrap();
 }
 

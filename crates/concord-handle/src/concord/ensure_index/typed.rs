@@ -2,18 +2,22 @@
 //!
 //! An index that cannot do what it says is an error. One that works in part gets a warning, because programs rely on it.
 
+use std::pin::pin;
 use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use concord_core::document::Document;
 use concord_core::expr::{Expr, Literal, Variable};
 use concord_core::index::{Extractor, IndexDefinition, PathStep};
+use concord_core::key::Key;
+use concord_core::record::Record;
 use concord_value::ToDoc as _;
+use futures::TryStreamExt as _;
 
 use crate::concord::Concord;
 use crate::concord::index_guard::{self, Guard, Unproven};
 use crate::concord::index_samples::Check;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::shape::{Form, Found, RowType, has_ignored_value, values_at};
 
 /// The number of stored rows, at each end of the table, that are read where the type leaves a question open.
@@ -60,19 +64,54 @@ pub(super) async fn check(concord: &Concord, index: &IndexDefinition, row: &RowT
             }
         }
         guard.unproven.extend(unproven(index, row, &paths));
-        let aliases = paths.read.iter().flat_map(|path| row.aliases(path));
-        for alias in aliases.filter(|alias| !paths.read.contains(alias)) {
-            warn(
-                index,
-                &format!(
-                    "it omits rows that store its field as `{}`: index both names",
-                    text(&alias)
-                ),
-            );
-        }
+        guard.text_fields.push(paths.text_path(row));
+        check_aliases(concord, index, row, &paths).await?;
     }
     check_stored(concord, index, &mut guard).await;
     Ok(guard)
+}
+
+/// Checks that no stored row has a field of the index under a name that the index does not read.
+async fn check_aliases(
+    concord: &Concord,
+    index: &IndexDefinition,
+    row: &RowType,
+    paths: &Paths,
+) -> Result<(), Error> {
+    for path in &paths.read {
+        for alias in row.aliases(path) {
+            if paths.read.contains(&alias) {
+                continue;
+            }
+            let problem = format!("it omits rows that store its field as `{}`", text(&alias));
+            match find_row_with(concord, index, &alias).await {
+                Ok(Some(key)) => {
+                    let remedy =
+                        "index both names, as in `has(value.a) ? value.a : value.b`, or add `unchecked()`";
+                    return Err(rejection(index, &format!("{problem}, such as {key}: {remedy}")));
+                }
+                Err(error) if error.kind() != ErrorKind::Forbidden => return Err(error),
+                // The caller may lack the right to read rows, and another version of the program may write such rows later.
+                Ok(None) | Err(_) => warn(index, &format!("{problem}: index both names")),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the first row that has a path. It reads all rows, a page at a time, because one is enough to break an index.
+async fn find_row_with(
+    concord: &Concord,
+    index: &IndexDefinition,
+    path: &Path,
+) -> Result<Option<Key>, Error> {
+    let mut records = pin!(concord.scan().prefix(index.prefix()).records());
+    while let Some(record) = records.try_next().await? {
+        if document_of(&record).is_some_and(|row| !values_at(&row, path).is_empty()) {
+            return Ok(Some(record.key));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns what written rows must show. A type can read a path that it never writes, such as any key of a map.
@@ -213,8 +252,11 @@ fn check_form(index: &IndexDefinition, path: &Path, found: &Found) -> Result<boo
         Form::Unknown | Form::Scalar | Form::Missing(_) => return Ok(false),
     };
     let problem = format!("`{}` {problem}", text(path));
-    if is_fatal && index.is_unique() {
-        return Err(rejection(index, &problem));
+    if is_fatal {
+        return Err(rejection(
+            index,
+            &format!("{problem}. To accept that, add `unchecked()`"),
+        ));
     }
     warn(index, &problem);
     Ok(true)
@@ -228,11 +270,13 @@ fn warn(index: &IndexDefinition, problem: &str) {
 async fn stored_rows(concord: &Concord, index: &IndexDefinition) -> Result<Vec<Document>, Error> {
     let scan = concord.scan().prefix(index.prefix()).limit(ROWS_READ);
     let (first, last) = (scan.clone().await?, scan.descending().await?);
-    let rows = first.records.iter().chain(&last.records).filter_map(|record| {
-        let from_text = || concord_value::document_from_value(&record.parse().ok()?).ok();
-        record.value.to_document().or_else(from_text)
-    });
-    Ok(rows.collect())
+    let records = first.records.iter().chain(&last.records);
+    Ok(records.filter_map(document_of).collect())
+}
+
+fn document_of(record: &Record) -> Option<Document> {
+    let from_text = || concord_value::document_from_value(&record.parse().ok()?).ok();
+    record.value.to_document().or_else(from_text)
 }
 
 fn rejection(index: &IndexDefinition, problem: &str) -> Error {
@@ -252,6 +296,15 @@ impl Paths {
             Extractor::Expression(expression) => paths.visit(expression.root(), true),
         }
         paths
+    }
+
+    /// Returns a path of this field if the type stores all of its values as text.
+    fn text_path(&self, row: &RowType) -> Option<String> {
+        let first = self.indexed.first()?;
+        let mut found = self.indexed.iter().map(|path| row.at(path));
+        found
+            .all(|found| found.form == Form::Scalar && found.is_text)
+            .then(|| text(first))
     }
 
     fn add(&mut self, path: Path, is_indexed: bool) {
