@@ -53,37 +53,57 @@ def test_the_caller_learns_the_outcome(db, name, is_in_transaction):
 
     ids = ["dead", "running", "due", "delayed"]
     with jobs_in_each_state(db, mail):
-        assert [submit(id) for id in [*ids, "a", None]] == [DROPPED] * 4 + [ADDED] * 2
-        assert [submit(id, replace=True) for id in [*ids, "b"]] == [DROPPED, DROPPED, REPLACED, REPLACED, ADDED]
-        assert [mail.get(id).value for id in ids] == ["old", "old", "new", "new"]
+        assert [submit(id) for id in [*ids, "a", None]] == [REPLACED] + [DROPPED] * 3 + [ADDED] * 2
+        assert [mail.get(id).value for id in ids] == ["new", "old", "old", "old"]
+        assert [submit(id, replace=True) for id in [*ids, "b"]] == [REPLACED] * 4 + [ADDED]
+        assert [mail.get(id).value for id in ids] == ["new"] * 4
 
 
 def test_enqueue_returns_a_plain_str_and_logs_a_dropped_job(db, mail, caplog):
     caplog.set_level("INFO", "concord_kv")
     with jobs_in_each_state(db, mail):
         caplog.clear()
-        for options in [{}, {"replace": True}]:
-            ids = [
-                mail.enqueue(1, id="dead", **options),
-                db.transaction(lambda tx, options=options: (tx.put("a", 1), tx.enqueue(mail, 1, id="dead", **options)))[
-                    1
-                ],
-            ]
-            assert [(type(id), id) for id in ids] == [(str, "dead")] * 2
-        assert [record.levelname for record in caplog.records] == ["INFO", "INFO", "WARNING", "WARNING"]
+        ids = [
+            mail.enqueue(1, id="due"),
+            db.transaction(lambda tx: (tx.put("a", 1), tx.enqueue(mail, 1, id="due")))[1],
+        ]
+        assert [(type(id), id) for id in ids] == [(str, "due")] * 2
+        assert [record.levelname for record in caplog.records] == ["INFO", "INFO"]
 
 
 def test_the_debounce_reaches_a_job_in_any_state(db, mail):
     def debounce(tx, id):
-        if tx.submit(mail, "new", id=id, after=3600, replace=True).is_dropped:
-            assert tx.cancel(mail, id) and not tx.cancel(mail, id)
-            assert outcome(tx.submit(mail, "other", id=id)) == ADDED
-            assert outcome(tx.submit(mail, "new", id=id, after=3600, replace=True)) == REPLACED
+        assert not tx.submit(mail, "first", id=id, after=3600, replace=True).is_dropped
+        assert tx.cancel(mail, id) and not tx.cancel(mail, id)
+        assert outcome(tx.submit(mail, "other", id=id)) == ADDED
+        assert outcome(tx.submit(mail, "new", id=id, after=3600, replace=True)) == REPLACED
 
     with jobs_in_each_state(db, mail):
         for id in ["absent", "due", "delayed", "dead", "running"]:
             db.transaction(lambda tx, id=id: debounce(tx, id))
         assert [job.value for job in mail.jobs()] == ["new"] * 5
+
+
+def test_a_replacement_runs_after_the_cancelled_attempt(db, mail):
+    events, end = [], threading.Event()
+
+    @mail.worker(ttl=3)
+    def send(job):
+        events.append(f"start {job.value}")
+        if job.value == "old":
+            end.wait()
+        events.append(f"end {job.value}")
+
+    mail.enqueue("old", id="a")
+    with working(db, grace=0):
+        wait_for(lambda: events)
+        mail.enqueue("new", id="a", replace=True)
+        # A later job passes it.
+        mail.enqueue("other")
+        wait_for(lambda: "end other" in events)
+        end.set()
+        wait_for(lambda: "end new" in events)
+    assert events == ["start old", "start other", "end other", "end old", "start new", "end new"]
 
 
 @pytest.mark.parametrize("moves", ["before the lookup", "before the commit"])
@@ -102,12 +122,12 @@ def test_a_transaction_runs_again_if_its_job_moves(db, mail, moves):
     def replace(tx):
         tx.get("fixes the revision")
         move("before the lookup")
-        outcomes.append(outcome(tx.submit(mail, "new", id="a", replace=True)))
+        outcomes.append(outcome(tx.submit(mail, "new", id="a")))
         move("before the commit")
 
     mail.enqueue("old", id="a")
     db.transaction(replace)
-    assert (len(outcomes), outcomes[-1], mail.get("a").value) == (2, DROPPED, "old")
+    assert (len(outcomes), outcomes[-1], mail.get("a").value) == (2, REPLACED, "new")
 
 
 def test_a_completion_can_enqueue_the_id_of_its_job(db, mail):

@@ -9,7 +9,7 @@
 //!                      └──────────────────── retry by hand ──────────────────────────┘
 //! ```
 //!
-//! A cancellation deletes a job in any state.
+//! A cancellation deletes a job in any state, and a replacement makes it a new waiting one.
 
 // What programs and operators ask for.
 mod clear;
@@ -25,6 +25,7 @@ mod backlog;
 mod claim;
 mod end;
 mod monitor;
+mod notices;
 mod stored;
 mod suspects;
 

@@ -90,7 +90,7 @@ class JobInfo(Generic[V]):
 
 @dataclass(frozen=True, slots=True)
 class Enqueued:
-    """What has become of a new job: it was added, has replaced a waiting one with its id, or was dropped."""
+    """What has become of a new job: it was added, has replaced another one with its id, or was dropped."""
 
     id: str
     is_new: bool
@@ -98,7 +98,7 @@ class Enqueued:
 
     @property
     def is_dropped(self) -> bool:
-        """Whether the queue has kept another job with this id. That one may be running or dead."""
+        """Whether the queue has kept another job with this id. That one is waiting or running."""
         return not (self.is_new or self.is_replaced)
 
 

@@ -610,8 +610,8 @@ class Queue(BaseQueue, Generic[V]):
         Args:
             after: The delay until the job is due. A negative one counts as 0.
             at: The time at which it is due, instead of `after`. A `datetime` needs a time zone.
-            id: Its id, of 1 to 255 bytes. While a waiting, running or dead job has this id, the new one is dropped.
-            replace: Whether it replaces a waiting job with this `id`. A running or dead job stays.
+            id: Its id, of 1 to 255 bytes. It replaces a dead job, and is dropped beside a waiting or running one.
+            replace: Whether it replaces any job with this `id`. A running one is cancelled, and ends first.
         """
         return await queues.enqueue(self._client, self.name, queues.job_fields(value, after, at, id, replace))
 
@@ -629,8 +629,8 @@ class Queue(BaseQueue, Generic[V]):
         Args:
             after: The delay until the job is due. A negative one counts as 0.
             at: The time at which it is due, instead of `after`. A `datetime` needs a time zone.
-            id: Its id, of 1 to 255 bytes. While a waiting, running or dead job has this id, the new one is dropped.
-            replace: Whether it replaces a waiting job with this `id`. A running or dead job stays.
+            id: Its id, of 1 to 255 bytes. It replaces a dead job, and is dropped beside a waiting or running one.
+            replace: Whether it replaces any job with this `id`. A running one is cancelled, and ends first.
         """
         return await queues.submit(self._client, self.name, queues.job_fields(value, after, at, id, replace))
 
@@ -649,7 +649,7 @@ class Queue(BaseQueue, Generic[V]):
             after: The delay until all of them are due.
             at: The time at which they are due, instead of `after`.
             ids: One id for each value. The limit is then 1,999 jobs, and lower with `replace`.
-            replace: Whether each replaces a waiting job with its id.
+            replace: Whether each replaces any job with its id.
         """
         return await queues.enqueue_many(self._client, self.name, values, after, at, ids, replace)
 

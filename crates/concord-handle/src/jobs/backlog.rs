@@ -2,7 +2,7 @@
 //!
 //! Waiting jobs are in two lanes: those that need no clock, and those with a due time. A worker takes from both in the
 //! order in which they have become due. It passes over suspects, the jobs that were running during a crash, while it may
-//! start none.
+//! start none, and over the jobs that [a notice](super::notices) holds back.
 
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::{Key, KeyRange};
@@ -10,6 +10,7 @@ use concord_core::limits::TXN_OPERATIONS_MAX;
 use concord_core::record::Record;
 use concord_query::queue::WAITING;
 
+use super::notices::Notices;
 use super::stored::{Entry, Keys, NEVER, NOW};
 use crate::concord::Concord;
 use crate::error::Error;
@@ -19,6 +20,7 @@ use crate::limits::SCAN_PAGE_DEFAULT;
 pub(super) struct Backlog {
     keys: Keys,
     lanes: [Lane; 2],
+    pub(super) notices: Notices,
 }
 
 struct Lane {
@@ -63,6 +65,7 @@ impl Backlog {
         Self {
             lanes: [lane(keys.timed(), true), lane(keys.at_once(), false)],
             keys: keys.clone(),
+            notices: Notices::default(),
         }
     }
 
@@ -90,6 +93,16 @@ impl Backlog {
         }
     }
 
+    /// Makes the jobs that were held back count as due again, if it is time to look at them.
+    pub(super) fn recall_held(&mut self, db: &Concord) {
+        if self.notices.next_look.take_if(|at| *at <= db.instant()).is_some() {
+            for lane in &mut self.lanes {
+                lane.next_due = NOW;
+                lane.suspects_upto = None;
+            }
+        }
+    }
+
     /// Makes the next search read both lanes.
     #[cfg(feature = "embedded")]
     pub(super) fn recall_all(&mut self) {
@@ -98,6 +111,7 @@ impl Backlog {
 
     /// Takes note of a waiting job that a watch has reported.
     pub(super) fn note(&mut self, record: &Record) {
+        self.notices.note_job(record);
         let keys = &self.keys;
         for lane in self
             .lanes
@@ -122,7 +136,7 @@ impl Backlog {
         let window = (wanted * (demand.workers.max(1) * 2 - 1)).min(SCAN_PAGE_DEFAULT);
         let (mut due, mut found) = (Vec::new(), Found::default());
         for lane in self.lanes.iter_mut().filter(|lane| lane.next_due <= demand.now) {
-            let records = lane.read_due(db, keys, demand, window).await?;
+            let records = lane.read_due(db, keys, &mut self.notices, demand, window).await?;
             let records = lane.pass_suspects(keys, demand, records, &mut found.passed);
             if due.is_empty() {
                 due = records;
@@ -156,18 +170,27 @@ impl Lane {
         &mut self,
         db: &Concord,
         keys: &Keys,
+        notices: &mut Notices,
         demand: Demand,
         window: usize,
     ) -> Result<Vec<Record>, Error> {
-        let (range, limit) = match self.suspects_upto.as_ref().filter(|_| !demand.takes_suspect) {
-            Some(upto) => {
-                let after = KeyRange::from([upto.as_bytes(), b"\0"].concat());
-                (self.range.intersection(&after), window.max(TXN_OPERATIONS_MAX))
-            }
+        let (mut range, limit) = match self.suspects_upto.as_ref().filter(|_| !demand.takes_suspect) {
+            Some(upto) => (after(&self.range, upto), window.max(TXN_OPERATIONS_MAX)),
             None => (self.range.clone(), window),
         };
-        let scan = db.scan().within(range).limit(limit);
-        let mut records = scan.eventual().min_revision(demand.seen).await?.records;
+        let mut records = loop {
+            let scan = db.scan().within(range.clone()).limit(limit);
+            let mut page = scan.eventual().min_revision(demand.seen).await?;
+            let last = page.records.last().map(|last| last.key.clone());
+            notices
+                .hold_back(db, keys, demand.seen, &mut page.records)
+                .await?;
+            match last {
+                // Jobs that are held back must not delay those behind them.
+                Some(last) if page.records.is_empty() => range = after(&range, &last),
+                Some(_) | None => break page.records,
+            }
+        };
         let first_due = records.first().map_or(NEVER, |first| self.due_at(keys, first));
         if self.is_timed && !records.is_empty() {
             // I31: the clock is read after the jobs, so the leader has shown their due times while they were waiting.
@@ -197,4 +220,9 @@ impl Lane {
         }
         records
     }
+}
+
+/// Returns the keys of a range that follow a key.
+fn after(range: &KeyRange, key: &Key) -> KeyRange {
+    range.intersection(&KeyRange::from([key.as_bytes(), b"\0"].concat()))
 }

@@ -7,15 +7,15 @@ use std::time::{Duration, SystemTime};
 use concord_core::ids::Timestamp;
 use concord_core::key::Key;
 use concord_core::value::Value;
-use concord_query::queue::{AT_ONCE, JOB, WAITING};
+use concord_query::queue::{AT_ONCE, DEAD, JOB, WAITING};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Queue;
-use super::find::{JobState, find_in};
+use super::find::{find_in, state_removal};
 use super::stored::{Keys, State, millis};
 use crate::concord::{Concord, IntoValue as _, Operation};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::limits::JOB_ID_BYTES_MAX;
 use crate::table::{Edit, Tx};
 use crate::txn::key;
@@ -73,7 +73,7 @@ pub struct Enqueued {
     pub id: String,
     /// `false` if the queue already has a job with this id. That job stays as it is, unless it is replaced.
     pub is_new: bool,
-    /// Whether [`Enqueue::replace`] has replaced a waiting job.
+    /// Whether this job has replaced that one: a dead one, or with [`Enqueue::replace`] any.
     pub is_replaced: bool,
 }
 
@@ -83,7 +83,7 @@ impl Enqueued {
         Self {
             id,
             is_new: writes == 2,
-            is_replaced: writes == 3,
+            is_replaced: writes > 2,
         }
     }
 }
@@ -136,7 +136,10 @@ impl<'a> Enqueue<'a> {
         self
     }
 
-    /// Sets the id, of 1 to 255 bytes. Nothing is added while a waiting, running or dead job has it.
+    /// Sets the id, of 1 to 255 bytes. Nothing is added while a waiting or running job has it.
+    ///
+    /// A dead job with this id is replaced, which needs the right to delete it. For a caller that may not read dead jobs,
+    /// nothing is added then either.
     pub fn id(mut self, id: impl Display) -> Self {
         self.id = Some(id.to_string());
         self
@@ -148,8 +151,11 @@ impl<'a> Enqueue<'a> {
         self
     }
 
-    /// Replaces a waiting job with this [`Enqueue::id`]: its value, its due time and its attempts. With
-    /// [`Enqueue::after`], this is a debounce. A running or dead job stays as it is.
+    /// Replaces any job with this [`Enqueue::id`]: its value, its due time and its attempts. With [`Enqueue::after`], this
+    /// is a debounce.
+    ///
+    /// A running job is [cancelled](Queue::cancel). The new one starts only when that attempt has ended, or its worker is
+    /// gone.
     pub fn replace(mut self) -> Self {
         self.replaces = true;
         self
@@ -238,12 +244,17 @@ impl NewJob {
         let add = db
             .txn()
             .when(key(&job).is_absent())
-            .then(key(&job).put(self.value));
-        Ok(Enqueued {
-            is_new: add.then(key(self.waiting).put(self.state)).await?.succeeded,
-            id: self.id,
-            is_replaced: false,
-        })
+            .then(key(&job).put(self.value.clone()))
+            .then(key(&self.waiting).put(self.state.clone()));
+        if add.await?.succeeded {
+            return Ok(Enqueued {
+                id: self.id,
+                is_new: true,
+                is_replaced: false,
+            });
+        }
+        // The job with this id may be dead. A branch for that case would need rights that a producer may lack.
+        db.transaction(async |tx| self.write_in(tx).await).await
     }
 
     async fn write_in(&self, tx: &Tx) -> Result<Enqueued, Error> {
@@ -257,13 +268,17 @@ impl NewJob {
         let job = Key::new(self.keys.of(JOB, &self.id))?;
         let mut edits = Vec::new();
         if self.replaces {
-            match find_in(tx, &self.keys, &self.id).await? {
-                Some((JobState::Waiting, state)) => edits.push((state, None)),
-                Some(_) => return Ok(edits),
-                None => {}
+            if let Some((state, key)) = find_in(tx, &self.keys, &self.id).await? {
+                edits = state_removal(tx, &self.keys, &self.id, state, key).await?;
             }
         } else if self.has_given_id && tx.has(job.clone()).await? {
-            return Ok(edits);
+            let dead = Key::new(self.keys.of(DEAD, &self.id))?;
+            match tx.has(dead.clone()).await {
+                Ok(true) => edits.push((dead, None)),
+                Err(error) if error.kind() != ErrorKind::Forbidden => return Err(error),
+                // A caller that may not read dead jobs must not learn that this one is dead.
+                Ok(false) | Err(_) => return Ok(edits),
+            }
         }
         edits.push((job, Some(self.value.clone())));
         edits.push((self.waiting.clone(), Some(self.state.clone())));

@@ -127,7 +127,7 @@ impl<T> Queue<T> {
     /// Deletes a job, frees its id, and returns the state that it had. A full store accepts this.
     ///
     /// A running job can no longer complete. Its worker tells it so, and drops it five seconds later: see
-    /// [`Job::cancelled`](super::Job::cancelled).
+    /// [`Job::cancelled`](super::Job::cancelled). A new job with its id starts only after that attempt has ended.
     ///
     /// # Errors
     ///
@@ -215,9 +215,22 @@ pub(super) async fn cancellation(
         return Ok(None);
     };
     let mut edits = vec![(Key::new(keys.of(JOB, id))?, None)];
+    edits.extend(state_removal(tx, keys, id, state, key).await?);
+    Ok(Some((state, edits)))
+}
+
+/// Returns the writes that delete the state of a job, which is stored at `key`, and tell its worker if it is running.
+pub(super) async fn state_removal(
+    tx: &Tx,
+    keys: &Keys,
+    id: &str,
+    state: JobState,
+    key: Key,
+) -> Result<Vec<Edit>, Error> {
+    let mut edits = Vec::new();
     if let (JobState::Running, Some(claim)) = (state, tx.stored(&key)) {
         if mutant!("cancel-leaves-the-claim") {
-            return Ok(Some((state, edits)));
+            return Ok(edits);
         }
         let lease = keys.parse(RUNNING, key.as_bytes()).0;
         if tx.has(Key::new(worker_key(keys, lease))?).await? {
@@ -227,7 +240,7 @@ pub(super) async fn cancellation(
     }
     // I31: a completion compares this key too, so only one of them commits.
     edits.push((key, None));
-    Ok(Some((state, edits)))
+    Ok(edits)
 }
 
 /// Returns the state of a job as a transaction sees it, and its key. The commit requires that the job has not moved.

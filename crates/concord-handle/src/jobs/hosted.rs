@@ -13,7 +13,7 @@ mod memory;
 mod poll;
 mod pool;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -252,7 +252,10 @@ impl HostedWorker {
             let (abandoned, revision) = pool.compare_list(self.lease, &held, listed_after);
             stored.retain(|entry| abandoned.contains(&ClaimToken::of(entry)));
             self.release(&stored).await.map_err(Error::after_write)?;
-            let notices = self.read_notices(&held).await.map_err(Error::after_write)?;
+            let notices = self
+                .update_notices(&pool, &held)
+                .await
+                .map_err(Error::after_write)?;
             let ended = held.difference(&existing).cloned();
             let (cancelled, lost) = ended.partition(|claim| notices.contains(claim));
             Ok(Renewal {
@@ -307,7 +310,8 @@ impl HostedWorker {
     /// Releases the claims of a worker that stops, deletes its notices, and revokes its lease.
     async fn clean_up(&self) -> Result<(), Error> {
         self.release(&self.stored_claims().await?.0).await?;
-        self.read_notices(&BTreeSet::new()).await?;
+        let notices = self.read_notices().await?;
+        self.delete_notices(notices.into_values().collect()).await?;
         self.db.lease_revoke(self.lease).await.map(drop)
     }
 
@@ -426,27 +430,41 @@ impl HostedWorker {
         Ok((entries.collect(), page.revision))
     }
 
-    /// Returns the held claims that were cancelled, and deletes all other notices.
-    async fn read_notices(&self, held: &BTreeSet<ClaimToken>) -> Result<BTreeSet<ClaimToken>, Error> {
+    /// Returns the claims that were cancelled, and deletes the notices of those whose attempts have ended.
+    async fn update_notices(
+        &self,
+        pool: &Pool,
+        held: &BTreeSet<ClaimToken>,
+    ) -> Result<BTreeSet<ClaimToken>, Error> {
+        let mut notices = self.read_notices().await?;
+        let cancelled: BTreeSet<ClaimToken> = notices.keys().cloned().collect();
+        // I31: one list can lack a claim that is still on its way to the client. So a notice outlasts its first renewal.
+        let known = pool.note_cancelled(self.lease, cancelled.clone());
+        notices.retain(|claim, _| known.contains(claim) && !held.contains(claim));
+        self.delete_notices(notices.into_values().collect()).await?;
+        Ok(cancelled)
+    }
+
+    /// Returns its cancelled claims, with the keys of their notices.
+    async fn read_notices(&self) -> Result<BTreeMap<ClaimToken, Key>, Error> {
         let (keys, lease) = (&self.keys, self.lease.get());
         let scan = self.db.scan().prefix(keys.numbered(STOPPED, lease, ""));
-        let mut cancelled = BTreeSet::new();
-        let mut unneeded = Vec::new();
+        let mut notices = BTreeMap::new();
         for notice in scan.keys_only().all().await?.records {
             let claim = claim_of(keys, lease, keys.parse(STOPPED, notice.key.as_bytes()).1);
-            let claim = claim.map(|(state, revision)| ClaimToken {
-                revision,
-                id: keys.parse(RUNNING, state.as_bytes()).1.to_owned(),
-            });
-            match claim.filter(|claim| held.contains(claim)) {
-                Some(claim) => cancelled.extend([claim]),
-                None => unneeded.push(notice.key),
+            if let Some((state, revision)) = claim {
+                let id = keys.parse(RUNNING, state.as_bytes()).1.to_owned();
+                notices.insert(ClaimToken { revision, id }, notice.key);
             }
         }
-        for notices in unneeded.chunks(TXN_OPERATIONS_MAX) {
+        Ok(notices)
+    }
+
+    async fn delete_notices(&self, notices: Vec<Key>) -> Result<(), Error> {
+        for notices in notices.chunks(TXN_OPERATIONS_MAX) {
             self.db.delete_many(notices).await?;
         }
-        Ok(cancelled)
+        Ok(())
     }
 }
 

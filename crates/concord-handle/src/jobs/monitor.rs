@@ -1,6 +1,7 @@
 //! What a worker knows of its queue, and the two watches that keep this up to date.
 //!
-//! The loop of a Rust worker and the dispatcher of hosted workers both use it, so neither polls the store.
+//! The loop of a Rust worker and the dispatcher of hosted workers both use it, so neither polls the store, except for a job that
+//! [a notice](super::notices) holds back.
 
 use std::time::Duration;
 
@@ -114,6 +115,7 @@ impl Monitor {
         has_room: bool,
         must_look: bool,
     ) -> Result<Option<Instant>, Error> {
+        self.backlog.recall_held(db);
         let next = self.next_job(has_room).min(self.ticker.next_due());
         let now = self.now(db).await?;
         if next <= now {
@@ -121,6 +123,7 @@ impl Monitor {
         }
         let left = Duration::from_millis(next.since(now).get()).min(LOOK_INTERVAL);
         let look_at = (next != NEVER || must_look).then(|| db.instant() + left);
+        let look_at = look_at.into_iter().chain(self.backlog.notices.next_look).min();
         Ok(self
             .next_sweep
             .map(|sweep| look_at.map_or(sweep, |at| at.min(sweep))))
@@ -157,6 +160,7 @@ impl Monitor {
                 Some(record) if keys.rest(WAITING, key).is_some() => self.backlog.note(record),
                 Some(record) if keys.rest(SCHEDULE, key).is_some() => self.ticker.note(record),
                 Some(_) if keys.rest(STOPPED, key).is_some() => {
+                    self.backlog.notices.note_notice();
                     if self.lease == Some(LeaseId::new(keys.parse(STOPPED, key).0)) {
                         self.has_notices = true;
                         self.next_sweep = None;

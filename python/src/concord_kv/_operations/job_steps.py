@@ -3,7 +3,8 @@
 from typing import Protocol
 
 from .._client import Client
-from .._results import Enqueued, Record
+from .._errors import Error
+from .._results import Enqueued
 from .._times import steady_clock
 from .._values import Fields, text
 from . import queues
@@ -20,12 +21,6 @@ class Snapshot(Protocol):
 
     async def has(self, key: str) -> bool:
         """The commit checks that the answer still holds."""
-
-    async def peek(self, prefix: str) -> list[Record]:
-        """The commit does not check these records."""
-
-    def mark_stale(self) -> None:
-        """Makes the function run again."""
 
 
 class JobSteps:
@@ -50,10 +45,11 @@ class JobSteps:
         if "id" not in job:
             return Enqueued(await self._add(queue, job), is_new=True, is_replaced=False)
         name = (queue, job["id"])
+        if name in self._added:
+            return Enqueued(await self._add(queue, job), is_new=False, is_replaced="replace" in job)
         is_stored = await self._is_stored(snapshot, name)
-        is_replaced = "replace" in job and (await _is_waiting(snapshot, self._client, name) if is_stored else True)
-        is_new = not is_stored and name not in self._added
-        return Enqueued(await self._add(queue, job), is_new=is_new, is_replaced=is_replaced and not is_new)
+        is_replaced = is_stored and ("replace" in job or await _is_dead(snapshot, name))
+        return Enqueued(await self._add(queue, job), is_new=not is_stored, is_replaced=is_replaced)
 
     async def cancel(self, snapshot: Snapshot, queue: str, id: str) -> bool:
         name = (queue, text(id, "the id of a job"))
@@ -101,23 +97,12 @@ class JobSteps:
         return name not in self._removed and await snapshot.has(queues.key(queue, f"job#{id}"))
 
 
-async def _is_waiting(snapshot: Snapshot, client: Client, name: JobName) -> bool:
-    """Finds the key with the state of a stored job, so that the commit fails if the job moves."""
+async def _is_dead(snapshot: Snapshot, name: JobName) -> bool:
     queue, id = name
-    job = await queues.get(client, queue, id)
-    candidates = []
-    if job and job.state == "waiting":
-        due = round(job.due * 1000)
-        candidates = [queues.key(queue, f"waiting#{digits}#{id}") for digits in (f"{due:016x}", f"+{due:015x}")]
-    elif job and job.state == "dead":
-        candidates = [queues.key(queue, f"dead#{id}")]
-    elif job:
-        prefix = queues.key(queue, "running#")
-        running = await snapshot.peek(prefix)
-        candidates = [claim.key for claim in running if claim.key.removeprefix(prefix).partition("#")[2] == id]
-    for key in candidates:
-        if await snapshot.has(key):
-            return job is not None and job.state == "waiting"
-    # The lookup shows the present, and the job has moved since the revision of the transaction.
-    snapshot.mark_stale()
-    return False
+    try:
+        return await snapshot.has(queues.key(queue, f"dead#{id}"))
+    except Error as error:
+        # For a token that may not read dead jobs, the store keeps them.
+        if error.code != "forbidden":
+            raise
+        return False

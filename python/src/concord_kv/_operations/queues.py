@@ -58,7 +58,7 @@ def decode_enqueued(fields: Fields) -> Enqueued:
 def log_if_dropped(queue: str, job: Fields, outcome: Enqueued) -> None:
     """For a caller that gets only the id."""
     if outcome.is_dropped and "replace" in job:
-        log.warning("the job %r in %r is running or dead, so its new value is dropped", outcome.id, queue)
+        log.warning("the new value of the job %r in %r is dropped: upgrade the servers", outcome.id, queue)
     elif outcome.is_dropped:
         log.info("%r has a job %r already, so the new one is dropped", queue, outcome.id)
 

@@ -57,12 +57,6 @@ class Attempt:
     async def has(self, key: str) -> bool:
         return await self._read(key) is not None
 
-    async def peek(self, prefix: str) -> Records:
-        return await self._read_range(prefix, None)
-
-    def mark_stale(self) -> None:
-        self._is_stale = True
-
     async def get(self, key: str, default: object) -> Any:
         self._check_running()
         stored = None if self._writes.replaces(text(key, "a key")) else await self._read(key)
@@ -127,7 +121,7 @@ class Attempt:
         try:
             return await read
         except Compacted:
-            self.mark_stale()
+            self._is_stale = True
             raise
 
     def _adopt(self, revision: int) -> bool:

@@ -106,6 +106,8 @@ impl Dispatcher {
             self.monitor.backlog.recall_suspects();
         }
         self.took_suspect = demand.takes_suspect;
+        // While it has jobs to offer, it does not reach `next_work`.
+        self.monitor.backlog.recall_held(db);
         if self.monitor.next_job(demand.jobs > 0) <= now {
             self.offer(demand).await?;
             return Ok(None);

@@ -63,6 +63,8 @@ pub(super) struct Member {
     check_at: usize,
     /// Whether a suspect waits for the end of one that it runs.
     pub(super) has_refused: bool,
+    /// The cancelled claims whose notices its last renewal here has found.
+    noticed: BTreeSet<ClaimToken>,
     _memory: Unit,
 }
 
@@ -103,6 +105,7 @@ impl Member {
             last_poll: None,
             check_at: 0,
             has_refused: false,
+            noticed: BTreeSet::new(),
             _memory: memory,
         }
     }
@@ -298,6 +301,21 @@ impl Pool {
             }
         }
         (abandoned, old_upto)
+    }
+
+    /// Takes the cancelled claims that a renewal has found. Returns those that the last renewal here has found too.
+    pub(super) fn note_cancelled(
+        &self,
+        lease: LeaseId,
+        claims: BTreeSet<ClaimToken>,
+    ) -> BTreeSet<ClaimToken> {
+        let mut state = self.state.lock();
+        let Some(member) = state.members.get_mut(&lease) else {
+            return BTreeSet::new();
+        };
+        let known = claims.intersection(&member.noticed).cloned().collect();
+        member.noticed = claims;
+        known
     }
 
     /// Reads something of a worker, or fails if it has ended.

@@ -218,7 +218,7 @@ async fn a_transaction_runs_again_if_its_job_has_ended_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_replacement_postpones_a_waiting_job_and_leaves_a_running_one() {
+async fn a_replacement_postpones_a_waiting_job_and_cancels_a_running_one() {
     let cluster = cluster(1).await;
     let queue = cluster.node(0).queue::<u32>("q");
     let mut puppet = Puppet::start(worker(&queue));
@@ -233,14 +233,74 @@ async fn a_replacement_postpones_a_waiting_job_and_leaves_a_running_one() {
     until(&queue, [1, 0, 0]).await;
     cluster.advance(HOUR / 2).await.unwrap();
     let (job, order) = puppet.next().await;
-    assert_eq!((job.value, debounce(4).await), (3, (false, false)));
+    assert_eq!((job.value, debounce(4).await), (3, (false, true)));
+    job.cancelled().await;
     drop(order);
+    cluster.advance(HOUR).await.unwrap();
+    assert_eq!(puppet.next().await.0.value, 4);
     until(&queue, [0, 0, 0]).await;
     assert_eq!(
         queue.enqueue(&5).replace().await.unwrap_err().code(),
         "invalid_request"
     );
     cluster.stop().await.unwrap();
+}
+
+/// I31. The test writes the keys of the first worker, so that its attempt lasts as long as the test wants.
+#[tokio::test]
+async fn a_replacement_starts_when_the_cancelled_attempt_has_ended_or_its_worker_is_gone() {
+    let node = open().await;
+    for (db, end) in [
+        (node.clone(), "@queue:q#stopped#"),
+        (remote(&node), "@queue:q#worker#000000000000000f"),
+    ] {
+        let queue = db.queue::<u32>("q");
+        db.put("@queue:q#worker#000000000000000f", "").await.unwrap();
+        db.put("@queue:q#job#a#b", 1).await.unwrap();
+        db.put("@queue:q#running#000000000000000f#a#b", "").await.unwrap();
+        let mut puppet = Puppet::start(worker(&queue).concurrency(1));
+        assert!(queue.enqueue(&2).id("a#b").replace().await.unwrap().is_replaced);
+        for later in 3..6 {
+            queue.enqueue(&later).await.unwrap();
+            assert_eq!(puppet.next().await.0.value, later);
+        }
+        until(&queue, [1, 0, 0]).await;
+        db.txn().then(crate::txn::prefix(end).delete()).await.unwrap();
+        assert_eq!(puppet.next().await.0.value, 2);
+        until(&queue, [0, 0, 0]).await;
+        puppet.stop(&db).await;
+    }
+    node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_new_job_replaces_a_dead_one() {
+    let node = open().await;
+    for db in [node.clone(), remote(&node)] {
+        let queue = db.queue::<u32>("q");
+        let mut puppet = Puppet::start(worker(&queue));
+        queue.enqueue(&0).id("a").await.unwrap();
+        for value in 1..=3 {
+            let (job, order) = puppet.next().await;
+            assert_eq!((job.value, job.attempt), (value - 1, 1));
+            order.send(Err(GiveUp::new("no").into())).unwrap();
+            until(&queue, [0, 0, 1]).await;
+            let added = match value {
+                1 => queue.enqueue(&value).id("a").await,
+                2 => queue.enqueue(&value).id("a").replace().await,
+                _ => {
+                    db.transaction(async |tx| tx.enqueue(&queue, &value).id("a").await)
+                        .await
+                }
+            };
+            let added = added.unwrap();
+            assert_eq!((added.is_new, added.is_replaced), (false, true));
+        }
+        assert_eq!(puppet.next().await.0.value, 3);
+        until(&queue, [0, 0, 0]).await;
+        puppet.stop(&db).await;
+    }
+    node.shutdown().await.unwrap();
 }
 
 #[tokio::test]

@@ -110,7 +110,8 @@ function addForm(name) {
     const options = Object.entries({ id, after }).filter(([, text]) => text).map(([option, text]) => `,"${option}":${JSON.stringify(text)}`);
     const response = await send("POST", pathOf(name, "jobs"), { headers: { "content-type": "application/json" }, body: `{"value":${value}${options.join("")}}` });
     const { data } = await response.json();
-    say(["The job ", code(data.id), data.is_new ? " is added." : " exists already, and stays as it is."], data.is_new ? "good" : "warn");
+    const outcome = data.is_new ? " is added." : data.is_replaced && " has replaced a dead one.";
+    say(["The job ", code(data.id), outcome || " exists already, and stays as it is."], outcome ? "good" : "warn");
     go(href("queues", { view: "waiting" }, name));
   };
   const fields = [field("Value as JSON", "value", { required: true }), field("Id", "id", { placeholder: "random" }), field("Delay", "after", { placeholder: "none, or 10m" })];

@@ -33,14 +33,15 @@ pub(crate) struct NewJobBody {
     value: Box<RawValue>,
     /// The format of the value. Default: `document`, also for a string.
     format: Option<Format>,
-    /// The id, of 1 to 255 bytes. Nothing is added while a job has it. Without it, Concord chooses one.
+    /// The id, of 1 to 255 bytes. Nothing is added while a waiting or running job has it, and a dead one is replaced.
+    /// Without it, Concord chooses one.
     id: Option<String>,
     /// The delay. Without it and `at`, the job is due at once.
     #[schema(value_type = Option<DurationBody>)]
     after: Option<Box<RawValue>>,
     /// When the job is due, in milliseconds since 1970.
     at: Option<u64>,
-    /// Replace a waiting job with this id.
+    /// Replace any job with this id. A running one is cancelled, and the new one starts when that attempt has ended.
     #[serde(default)]
     replace: bool,
     /// The time limit of each attempt, instead of the worker's.

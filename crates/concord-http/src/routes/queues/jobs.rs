@@ -198,7 +198,7 @@ pub struct EnqueuedBody {
     id: String,
     /// False if the queue already had a job with this id.
     is_new: bool,
-    /// Whether that job was waiting, and is replaced.
+    /// Whether that job is replaced: because it was dead, or by `replace`.
     is_replaced: bool,
 }
 

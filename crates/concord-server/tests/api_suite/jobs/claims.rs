@@ -299,3 +299,23 @@ async fn the_producer_and_the_worker_of_the_manual_run() {
     );
     cluster.stop().await;
 }
+
+/// I31.
+#[tokio::test]
+async fn a_replacement_waits_until_renewals_omit_the_cancelled_claim() {
+    let (cluster, _, api) = start(1).await;
+    let (worker, other) = (Worker::start(&api, 60).await, Worker::start(&api, 60).await);
+    enqueue(&api, json!({"id": "j", "value": 1})).await;
+    let claim = worker.claim_one().await;
+    let replaced = enqueue(&api, json!({"id": "j", "value": 2, "replace": true})).await;
+    assert_eq!(replaced["is_replaced"], true);
+    // The first list is older than the claim.
+    for claims in [json!([]), json!([claim])] {
+        let renewed = worker.post("renew", json!({"claims": claims})).await.unwrap();
+        assert_eq!(renewed["cancelled"], claims);
+        assert!(other.claim(1, 0).await.is_empty());
+    }
+    worker.post("renew", json!({"claims": []})).await.unwrap();
+    assert_eq!(other.claim(1, 30).await[0]["value"], 2);
+    cluster.stop().await;
+}

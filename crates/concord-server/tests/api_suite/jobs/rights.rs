@@ -41,6 +41,42 @@ async fn a_token_for_the_keys_of_celery_learns_the_size_of_the_store_and_no_othe
 }
 
 #[tokio::test]
+async fn a_producer_replaces_a_dead_job_only_with_the_rights_to_read_and_delete_it() {
+    let cluster = Cluster::start_with_auth(1).await;
+    let db = cluster.node(0);
+    let admin = with_role(&cluster, "admin").await;
+    let worker = Worker::start(&admin, 60).await;
+    enqueue(&admin, json!({"id": "j", "value": 1})).await;
+    let end = json!({"claim": worker.claim_one().await, "error": "e"});
+    worker.post("give_up", end).await.unwrap();
+    let write = Permissions::of(&[Permission::Write]);
+    let read = Permissions::of(&[Permission::Write, Permission::Read]);
+    let all = Permissions::of(&[Permission::Write, Permission::Read, Permission::Delete]);
+    for (role, of_dead, expected) in [
+        ("blind", write, "false"),
+        ("reader", read, "forbidden"),
+        ("full", all, "true"),
+    ] {
+        db.create_role(role, all).await.unwrap();
+        for (part, rights) in [("job", read), ("waiting", write), ("dead", of_dead)] {
+            db.set_acl(role, format!("@queue:q#{part}#*"), rights)
+                .await
+                .unwrap();
+        }
+        let producer = with_role(&cluster, role).await;
+        let outcome = match producer
+            .write("POST queues/q/jobs", json!({"id": "j", "value": 2}))
+            .await
+        {
+            Ok(job) => job["is_replaced"].to_string(),
+            Err(code) => code,
+        };
+        assert_eq!(outcome, expected, "{role}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn a_producer_and_a_tenant_reach_no_other_job() {
     let cluster = Cluster::start_with_auth(1).await;
     let db = cluster.node(0);

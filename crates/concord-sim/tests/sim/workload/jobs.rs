@@ -3,6 +3,8 @@
 //! The completion of a job adds 1 to its receipt, which so shows how often a completion or a tick was committed. A
 //! cancellation has a receipt too. Each node notes its wall clock while it leads, and each worker the start of each job.
 
+mod replacements;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
@@ -12,6 +14,7 @@ use concord_kv::jobs::{JobError, JobState, Snooze};
 use concord_kv::{Error, Job, Queue, Record, Schedule, ToDoc as _};
 use tokio::time::sleep;
 
+use self::replacements::{LATEST, Replacements};
 use super::{Client, replica};
 use crate::surroundings::real_ms;
 
@@ -22,7 +25,7 @@ const RECEIPTS: &str = "@receipt:";
 const CANCELLED: &str = "@cancelled:";
 /// The value with which each job has completed.
 const COMPLETED_WITH: &str = "@with:";
-/// The one id that is used again and again.
+/// The id that is cancelled and enqueued again and again.
 const AGAIN: &str = "again";
 
 /// How often a leader notes its wall clock.
@@ -43,6 +46,7 @@ pub(crate) struct Enqueued {
     starts: Vec<Start>,
     /// The revisions at which a transaction has found its job gone, and yet could not use the id.
     contradictions: Vec<u64>,
+    replacements: Replacements,
 }
 
 /// The start of a job that had a due time.
@@ -60,6 +64,7 @@ impl Client {
         let queue = self.db.queue::<Order>("q");
         let schedule = Schedule::every(Duration::from_millis(500)).expect("a valid interval");
         let restarts = self.restart_job(&queue, Random::new(random.bits()));
+        let replacements = self.replace_latest(&queue, Random::new(random.bits()));
         let work = async {
             while queue
                 .ensure_schedule("tick", schedule.clone(), &(0, Some(0)))
@@ -80,7 +85,7 @@ impl Client {
                 });
             }
         };
-        self.until_stopped(async { tokio::join!(work, restarts, self.note_leader_clock()).0 })
+        self.until_stopped(async { tokio::join!(work, restarts, replacements, self.note_leader_clock()).0 })
             .await;
     }
 
@@ -213,7 +218,7 @@ impl Client {
         let mut random = Random::new(seed ^ started_ms);
         self.trace
             .mark_times("job attempted again", u64::from(job.attempt > 1));
-        sleep(random.millis(0..400)).await;
+        self.work_alone(&job, random.millis(0..400)).await;
         if random.chance(10) {
             return Err(Snooze::new(random.millis(0..100)).into());
         }
@@ -241,6 +246,8 @@ impl Client {
         .await?;
         self.trace.mark(if job.id.starts_with("tick") {
             "tick completed"
+        } else if job.id == LATEST {
+            "replacement completed"
         } else {
             "job completed"
         });
@@ -289,6 +296,7 @@ impl Enqueued {
     /// cancelled once. Returns the number of completed jobs. After a large step of a clock, an interval may tick again.
     pub(crate) fn check(&self, ledger: &Ledger, clocks_jump: bool) -> Result<u64, String> {
         self.check_starts()?;
+        self.replacements.check(ledger)?;
         if let Some(revision) = self.contradictions.first() {
             return Err(format!(
                 "I29: job {AGAIN} is lost: at revision {revision}, it was both gone and there"
@@ -307,11 +315,12 @@ impl Enqueued {
             state.values().for_each(|record| Traces::add(&mut jobs, record));
             for (id, job) in &jobs {
                 let ends = job.completions + job.cancellations;
-                let may_repeat = *id == AGAIN || clocks_jump && id.starts_with("tick");
+                let is_reused = [AGAIN, LATEST].contains(id);
+                let may_repeat = is_reused || clocks_jump && id.starts_with("tick");
                 let is_changed = before.get(id).is_some_and(|before| before.order != job.order);
                 let problem = if job.completions > 0 && job.cancellations > 0 {
                     "I31: it is both cancelled and completed"
-                } else if job.completions > 0 && is_changed && *id != AGAIN {
+                } else if job.completions > 0 && is_changed && !is_reused {
                     "I31: it has completed with a value that was replaced"
                 } else if job.values != job.states || job.values + ends != 1 && !may_repeat {
                     "I29: it is lost or repeated"
@@ -393,4 +402,11 @@ fn i31_no_job_starts_early_and_none_is_both_cancelled_and_completed() {
         "tick completed",
     ];
     run_seeds(&[ClockJump, ClockJump, Transfer, Kill], &expected);
+}
+
+#[test]
+fn i31_the_last_value_of_a_job_runs_and_never_beside_a_cancelled_attempt() {
+    use crate::plan::Fault::{IsolateLeader, Kill};
+    let expected = ["replacement of a running job", "replacement completed"];
+    run_seeds(&[Kill, Kill, IsolateLeader], &expected);
 }
