@@ -163,3 +163,50 @@ async def test_a_small_get_does_not_wait_for_the_large_values_of_others(relay, r
         finally:
             relay.passes_large_answers.set()
         assert await asyncio.gather(*others) == list(large.values())
+
+
+@pytest.mark.parametrize("name", ["enqueue", "submit", "cancel"])
+async def test_a_transaction_with_a_forgotten_await_commits_nothing(adb, name):
+    mail = adb.queue("mail")
+
+    async def order(tx):
+        tx.put("order", 1)
+        getattr(tx, name)(mail, "a")
+
+    with pytest.raises(RuntimeError, match=f"`Transaction.{name}` was not awaited"):
+        await adb.transaction(order)
+    assert await adb.scan() == []
+
+
+@pytest.mark.parametrize("mistake", ["complete", "task", "enqueue"])
+async def test_a_job_with_a_forgotten_await_is_dead_at_once(adb, mistake):
+    mail = adb.queue("mail")
+
+    async def record(tx):
+        tx.put("sent", 1)
+        if mistake == "enqueue":
+            tx.enqueue(mail, "next")
+
+    @mail.worker(backoff=(0, 0))
+    async def send(job):
+        completion = job.complete(record)
+        if mistake == "task":
+            tasks.append(asyncio.ensure_future(completion))
+        elif mistake == "enqueue":
+            await completion
+
+    tasks = []
+    await mail.enqueue(1, id="a")
+    with pytest.raises(RuntimeError, match="was not awaited"):
+        await adb.run_until_idle()
+    await asyncio.gather(*tasks, return_exceptions=True)
+    job = await mail.get("a")
+    assert (job.state, job.attempts, await adb.get("sent")) == ("dead", 1, None)
+    assert "was not awaited" in job.error
+
+
+async def test_a_call_that_is_returned_or_gathered_counts_as_awaited(adb):
+    mail, later = adb.queue("mail"), adb.queue("later")
+    mail.worker()(lambda job: job.complete(lambda tx: tx.enqueue(later, job.value)))
+    await adb.transaction(lambda tx: asyncio.gather(tx.enqueue(mail, 1), tx.enqueue(mail, 2)))
+    assert (await adb.run_until_idle(), (await later.status()).waiting) == (2, 2)

@@ -52,6 +52,7 @@ class BaseQueue:
 class BaseTransaction:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt = attempt
+        self._calls = attempt.calls
 
     def put(self, key: str, value: object, *, ttl: Duration | None = None) -> None:
         """Writes a value.
@@ -140,6 +141,7 @@ class BaseJob(Generic[V]):
         self.attempt: int = claim.attempt
         self.due: float = claim.due
         self._claim = claim
+        self._calls = claim.calls
 
     def __repr__(self) -> str:
         return f"<Job {self.id!r}, attempt {self.attempt}>"

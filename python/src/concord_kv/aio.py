@@ -44,6 +44,7 @@ from ._operations import (
     watches,
 )
 from ._operations import keys as key_operations
+from ._operations.awaits import must_be_awaited
 from ._operations.claimer import Rules
 from ._operations.claims import Claim
 from ._operations.levels import Consistency
@@ -388,6 +389,7 @@ class Transaction(BaseTransaction):
         """
         return await self._attempt.scan(prefix, limit)
 
+    @must_be_awaited
     async def enqueue(
         self,
         queue: Queue[V],
@@ -402,6 +404,7 @@ class Transaction(BaseTransaction):
         job = queues.job_fields(value, after, at, id, replace)
         return await self._attempt.jobs().enqueue(self._name_of(queue), job)
 
+    @must_be_awaited
     async def submit(
         self,
         queue: Queue[V],
@@ -416,6 +419,7 @@ class Transaction(BaseTransaction):
         job = queues.job_fields(value, after, at, id, replace)
         return await self._attempt.jobs().submit(self._attempt, self._name_of(queue), job)
 
+    @must_be_awaited
     async def cancel(self, queue: Queue[Any], id: str) -> bool:
         """Deletes a job in any state with the commit, and returns whether it exists."""
         return await self._attempt.jobs().cancel(self._attempt, self._name_of(queue), id)
@@ -770,6 +774,7 @@ class Job(BaseJob[V]):
     @overload
     async def complete(self, function: Callable[[Transaction], Awaitable[T]]) -> T: ...
 
+    @must_be_awaited
     async def complete(self, function: Callable[[Transaction], object] | None = None) -> Any:
         """Completes the job now. It waits through an outage until the time limit, and can raise `Lost`.
 

@@ -16,6 +16,7 @@ from .._transport.messages import Request
 from .._transport.scope import Scope
 from .._values import Fields, decode_value
 from . import queues, transactions
+from .awaits import Calls
 from .leases import Lease
 from .outages import Outage
 
@@ -97,6 +98,7 @@ class Claim:
         self.is_cancelled = False
         self.lease = lease
         self.token: str = job["claim"]
+        self.calls = Calls()
         self._ended = threading.Lock()
         # The error of a commit that may have applied. After it, a missing claim does not mean that nothing was written.
         self._unknown: OutcomeUnknown | None = None

@@ -11,6 +11,7 @@ from .._results import Record, Records
 from .._transport.messages import Request
 from .._values import Fields, document, text
 from . import keys
+from .awaits import Calls
 from .conflicts import Conflict, until_committed
 from .job_steps import JobName, JobSteps
 from .writes import Writes
@@ -37,6 +38,7 @@ class Attempt:
 
     def __init__(self, client: Client, completed: JobName | None) -> None:
         self.client = client
+        self.calls = Calls()
         self._revision: int | None = None
         self._reads: dict[str, Fields | None] = {}
         self._ranges: list[Fields] = []
@@ -83,6 +85,7 @@ class Attempt:
         pid = os.getpid()
         try:
             result = await self.client.driver.call(lambda: function(self))
+            self.calls.check()
         except Exception:
             if not self._is_stale:
                 raise

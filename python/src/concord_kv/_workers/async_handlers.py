@@ -69,6 +69,7 @@ async def _catch(function: Callable[[], object], claim: Claim, is_inline: bool) 
     try:
         async with contextlib.nullcontext() if is_inline else databases.around_task():
             await Tasks().call(function)
+            claim.calls.check()
     except (KeyboardInterrupt, GeneratorExit):
         # Ctrl-C arrives in whichever task is running.
         raise

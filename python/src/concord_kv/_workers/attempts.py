@@ -11,6 +11,7 @@ from types import FrameType, TracebackType
 from .._errors import GiveUp, Lost, Snooze
 from .._log import log
 from .._operations import ends
+from .._operations.awaits import NeverAwaited
 from .._operations.claims import Claim
 from .._operations.ends import End
 
@@ -29,7 +30,7 @@ def conclude(claim: Claim, error: BaseException | None, attempts: int) -> End | 
         return ends.SUCCESS
     if isinstance(error, Snooze) and hasattr(error, "after"):
         return ends.snooze(error.after)
-    if isinstance(error, GiveUp):
+    if isinstance(error, GiveUp | NeverAwaited):
         _log_failure(claim, "has given up", True, error)
         return ends.death(_text(error))
     # The report of the end logs that a job was cancelled.
