@@ -185,7 +185,7 @@ async fn a_damaged_record_or_a_missing_archive_is_no_empty_place() {
 async fn a_node_that_may_form_no_cluster_names_its_empty_place() {
     let place = tempfile::tempdir().unwrap();
     let mut config = with_peers(place.path());
-    config.allow_new_cluster = false;
+    config.allow_new_cluster = Some(false);
     let db = Concord::open(config).await.unwrap();
     waits_for(&db, &format!("{} has no cluster record", place.path().display())).await;
     db.shutdown().await.unwrap();
@@ -240,7 +240,9 @@ async fn without_the_setting_a_new_cluster_names_the_archive_that_it_finds() {
         .unwrap();
     let folder = format!("archive-{:032x}", db.status().unwrap().cluster_id.unwrap());
     db.shutdown().await.unwrap();
-    let db = open(plain()).await;
+    let mut allowed = plain();
+    allowed.allow_new_cluster = Some(true);
+    let db = open(allowed).await;
     let named = async {
         while !format!("{:?}", db.health().await.unwrap()).contains(&format!("{folder} --other-cluster")) {
             // tidy-allow(sleep): the pause between two looks at a condition, which has a deadline

@@ -64,7 +64,7 @@ async fn a_node_without_peers_that_may_form_no_cluster_opens_only_its_data() {
     let directory = tempfile::tempdir().unwrap();
     let open = |may_form| {
         let mut config = Config::at(directory.path());
-        config.allow_new_cluster = may_form;
+        config.allow_new_cluster = Some(may_form);
         Concord::open(config)
     };
     let refusal = open(false).await.unwrap_err().to_string();

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod commands;
+mod empty_nodes;
 mod encryption;
 mod faults;
 mod from_archive;
@@ -47,6 +48,8 @@ fn config(dir: &Path, bucket: S3Config) -> Config {
     let mut config = Config::at(dir);
     config.log.segment_bytes = 1 << 20;
     config.backup.s3 = Some(bucket);
+    // Many tests begin with a bucket that fails, or that has backups.
+    config.allow_new_cluster = Some(true);
     config
 }
 

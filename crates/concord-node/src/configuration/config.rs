@@ -175,8 +175,9 @@ pub struct Config {
     /// The name of the cluster. A node with a name lets only nodes with the same name join.
     pub cluster_name: Option<String>,
     /// Whether nodes without data may form a new, empty cluster. Turn it off after the first start, so that a node that
-    /// misses its cluster or its data waits.
-    pub allow_new_cluster: bool,
+    /// misses its cluster or its data waits. `None`: they may, unless the configured location of the backups has data, or
+    /// cannot be read.
+    pub allow_new_cluster: Option<bool>,
     /// Whether a record in the directory or bucket of the backups decides who forms or continues the cluster. After an
     /// orderly stop of all nodes, a node without data continues from the archive. It implies the continuous archive.
     pub from_archive: bool,
@@ -363,7 +364,7 @@ impl Config {
             voters: None,
             zone: None,
             cluster_name: None,
-            allow_new_cluster: true,
+            allow_new_cluster: None,
             from_archive: false,
             takeover_after: None,
             close_timeout: None,

@@ -175,6 +175,10 @@ async fn start_service(
         node.shutdown().boxed().await;
         return Err(error);
     }
+    let has_location = config.backup.dir.is_some() || config.backup.s3.is_some();
+    if has_location && config.allow_new_cluster.is_none() {
+        node.form_no_cluster_beside(backups.repository.clone());
+    }
     start_rules::prepare(config, &node, running.gossip.as_ref());
     let limits = service_config(config, around);
     let budget = budget_of(&node, &limits);

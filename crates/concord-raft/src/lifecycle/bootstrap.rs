@@ -10,6 +10,7 @@
 //! leads to a decision: the node waits for a missing seed. Every decision is on disk before the node reports it, so a
 //! restart at any point continues from there.
 
+mod backups;
 pub(crate) mod choice_marks;
 mod client_writes;
 pub(crate) mod epoch;
@@ -80,6 +81,7 @@ pub(crate) struct Formation<M: Machine> {
     pub(super) timing: Timing,
     pub(super) started: Instant,
     pub(crate) epochs: Epochs<M>,
+    pub(crate) backup_check: backups::BackupCheck,
     has_writes: OnceLock<Check<M>>,
     pub(crate) requires_tokens: OnceLock<Check<M>>,
     memory: Mutex<findings::Memory>,
@@ -175,6 +177,7 @@ impl<M: Machine> Formation<M> {
             rules: directory.rules().clone(),
             timing: config.timing,
             started: Instant::now(),
+            backup_check: backups::BackupCheck::default(),
             has_writes: OnceLock::new(),
             requires_tokens: OnceLock::new(),
             memory: Mutex::new(findings::Memory::with_callers(callers)),
@@ -516,6 +519,9 @@ impl<M: Machine> Formation<M> {
         }
         if let Some(address) = self.seen_cluster() {
             return Err(Refusal::for_now(reasons::seen_cluster("it", &address)));
+        }
+        if self.identity().cluster_id.is_none() {
+            self.check_no_backups().await.map_err(Refusal::for_now)?;
         }
         // With DNS or discovery, the node accepts the initiator's choice: its own list may be a moment older or newer.
         let chosen = |count| (count == Some(asked.members.len())).then(|| promise::addresses(&asked.members));

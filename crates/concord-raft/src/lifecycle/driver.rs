@@ -340,6 +340,9 @@ impl<M: Machine> Driver<M> {
             Decision::Start(Step::Join(_) | Step::Return { .. })
                 if self.rounds.borrow().formers == 0 && !formation.waits_for_invitation() => {}
             Decision::Start(step) => {
+                if matches!(step, Step::Form(_) | Step::Propose(_)) {
+                    self.check_no_backups().await?;
+                }
                 // An invitation may have come since the survey.
                 if let Some(_entering) = lifecycle.enter_briefly(Phase::Outside, Phase::Entering) {
                     formation.take(step, inputs).await?;
@@ -349,7 +352,12 @@ impl<M: Machine> Driver<M> {
             Decision::Epoch(EpochStep::Claim(_) | EpochStep::Load(_))
                 if !self.rounds.borrow().has_begun || self.members.own.lock().stops > 0 => {}
             Decision::Epoch(_) if self.engine.stop.reason().is_some() => {}
-            Decision::Epoch(step) => formation.take_epoch_step(step).await?,
+            Decision::Epoch(step) => {
+                if matches!(step, EpochStep::Claim(None)) {
+                    formation.check_no_backups().await.map_err(Setback::Wait)?;
+                }
+                formation.take_epoch_step(step).await?;
+            }
             Decision::AwaitRecord { reason, is_fenced } => {
                 formation.hold_for_record(reason);
                 if is_fenced && formation.awaited_record().is_none() {
@@ -377,6 +385,18 @@ impl<M: Machine> Driver<M> {
             Decision::Listen | Decision::AwaitRecovery | Decision::Rejoin { .. } => {}
         }
         Ok(())
+    }
+
+    /// Lets a node wait while its backups forbid a new cluster.
+    async fn check_no_backups(&self) -> Result<(), Setback> {
+        let Err(reason) = self.formation.check_no_backups().await else {
+            return Ok(());
+        };
+        // Without an address, no cluster can call this node.
+        Err(match self.formation.address() {
+            Some(_) => Setback::Wait(reason),
+            None => Setback::refused(reason),
+        })
     }
 
     /// Tells other nodes what a decision needs from them. Returns why that has failed.

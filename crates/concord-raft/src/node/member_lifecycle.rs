@@ -9,6 +9,7 @@ use futures::future::join_all;
 use openraft::ServerState;
 
 use super::{Inner, Node};
+use crate::backups::backup::BackupRepository;
 use crate::config::StartMode;
 use crate::consensus::interface::Published;
 use crate::consensus::read::ReadError;
@@ -48,6 +49,12 @@ impl<M: Machine> Node<M> {
     /// call has an effect.
     pub fn admit_by(&self, is_announced: fn(&M::View, u128, &str) -> bool) {
         self.inner.server.is_announced.get_or_init(|| is_announced);
+    }
+
+    /// Keeps the node from forming a new cluster while this location has a backup or an archive with data, or cannot be
+    /// read. Call it before the node answers peers. Only the first call has an effect.
+    pub fn form_no_cluster_beside(&self, backups: BackupRepository) {
+        self.inner.formation.backup_check.backups.get_or_init(|| backups);
     }
 
     /// Sets the check for [`RecoveryPlan::requires_tokens`]. Only the first call has an effect.

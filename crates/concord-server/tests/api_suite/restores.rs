@@ -350,6 +350,7 @@ async fn a_directory_of_backups_that_cannot_be_used_is_not_the_nodes_disk() {
     let in_the_way = dir.path().join("file");
     std::fs::write(&in_the_way, "x").unwrap();
     config.backup.dir = Some(in_the_way.join("backups"));
+    config.allow_new_cluster = Some(true);
     let node = Concord::open(config).await.unwrap();
     let failed = node.backups().create().await.unwrap_err();
     assert_eq!(

@@ -118,7 +118,8 @@ async fn a_node_ends_while_a_backup_waits_for_a_silent_server() {
     let server = Server::start().await;
     server.fail(Fault::Silent);
     let settings = format!(
-        "[backup]\ninterval = \"1s\"\n[backup.s3]\nurl = \"{URL}\"\nendpoint = \"{}\"\nallow_http = true\n\
+        "[cluster]\nallow_new = true\n[backup]\ninterval = \"1s\"\n\
+         [backup.s3]\nurl = \"{URL}\"\nendpoint = \"{}\"\nallow_http = true\n\
          access_key_id = \"{KEY_ID}\"\nsecret_access_key = \"{SECRET_KEY}\"\n",
         server.endpoint()
     );

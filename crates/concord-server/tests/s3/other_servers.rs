@@ -251,6 +251,7 @@ async fn a_requested_backup_ends_when_its_node_stops() {
     let (end, ended) = oneshot::channel();
     let mut config = Config::at(directory.path());
     config.backup.s3 = Some(bucket(&server, URL, keys()));
+    config.allow_new_cluster = Some(true);
     config.interfaces.push(Arc::new(Waits(Mutex::new(Some(ended)))));
     let node = Concord::open(config).await.unwrap();
     let requested = node.clone();

@@ -60,7 +60,7 @@ impl Config {
         match self.peers.as_ref().map(|peers| &peers.start) {
             _ if self.from_archive => Some("cluster.from_archive"),
             None => None,
-            Some(Start::Alone) => (!self.allow_new_cluster).then_some("cluster.allow_new"),
+            Some(Start::Alone) => (self.allow_new_cluster == Some(false)).then_some("cluster.allow_new"),
             Some(Start::Seeds(_)) => Some("peers.seeds"),
             Some(Start::Join(_)) => Some("peers.join"),
             Some(Start::Discover) => Some("peers.discover"),

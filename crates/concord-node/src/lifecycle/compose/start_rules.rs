@@ -22,7 +22,7 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 
 pub(super) fn rules(config: &Config) -> StartRules {
     let mut rules = StartRules::default();
-    rules.forms_no_cluster = !config.allow_new_cluster;
+    rules.forms_no_cluster = config.allow_new_cluster == Some(false);
     rules.keeps_machine_version = config.keeps_machine_version;
     rules.counts_downtime = config.standing.counts_downtime;
     rules.clock_ahead = config.standing.clock_ahead;

@@ -228,7 +228,7 @@ impl BackupRepository {
     }
 
     /// Returns the names, oldest first.
-    fn names(&self) -> Result<Vec<BackupName>, StorageError> {
+    pub(crate) fn names(&self) -> Result<Vec<BackupName>, StorageError> {
         let names = self.target.names()?;
         let mut names: Vec<_> = names
             .iter()

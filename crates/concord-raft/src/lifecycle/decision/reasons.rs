@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use concord_core::ids::NodeId;
+use concord_core::ids::{NodeId, Revision};
 
 use super::inputs::{Cluster, contents_of};
 use super::{Inputs, Source};
@@ -17,6 +17,27 @@ use crate::storage::identity::GIVEN_UP;
 /// Why a node with `cluster.allow_new = false` founds nothing.
 pub(crate) const NEW_CLUSTER_FORBIDDEN: &str = "this node has no data and has found no cluster, and cluster.allow_new forbids a new one. Start a node that has \
      the data. For a first start, set cluster.allow_new to true";
+
+/// What an operator can do if the location of the backups keeps a node from forming a cluster.
+const WAYS_PAST_BACKUPS: &str = "Start a node that has the data, or restore it with `concord backup restore`. For a new, empty cluster, \
+     choose another backup location, or set cluster.allow_new to true";
+
+/// Returns why a node forms no cluster beside this backup or archive.
+pub(crate) fn beside_backups(path: &Path, revision: Revision) -> String {
+    format!(
+        "this node has no data and has found no cluster, but {} has data up to revision {revision}. {WAYS_PAST_BACKUPS}",
+        path.display()
+    )
+}
+
+/// Returns why a node forms no cluster while it cannot read the location of its backups.
+pub(crate) fn backups_unread(location: &Path, cause: &str) -> String {
+    format!(
+        "this node has no data and has found no cluster, and cannot check {} for backups: {cause}. Make that location \
+         readable. {WAYS_PAST_BACKUPS}",
+        location.display()
+    )
+}
 
 /// Why a replica is none of the first members of a cluster, which all vote.
 pub(crate) const REPLICA_JOINS: &str = "a read replica forms no cluster, and joins one by itself: give it the address of a member, and do not list it \

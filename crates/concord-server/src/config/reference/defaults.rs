@@ -34,6 +34,7 @@ const DESCRIBED: &[(&str, &str)] = &[
     ("limits.memory_bytes", "all memory that the process may use"),
     ("metrics.listen", "none: no separate listener"),
     ("metrics.plaintext", "`false`"),
+    ("cluster.allow_new", "allowed, unless `backup.dir` or `backup.s3.url` has a backup or an archive with data, or cannot be read"),
     ("peers.listen", "none: the node is a cluster of one; `\"0.0.0.0:4100\"` with `peers.expect`"),
     ("peers.listen_also", "none"),
     ("peers.advertise", "derived from `peers.listen`"),

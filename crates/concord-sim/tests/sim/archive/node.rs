@@ -103,6 +103,8 @@ impl Machine {
         (config.backup.continuous, config.backup.archive_keep) = (true, self.keep);
         config.backup.dir = (!self.is_inside).then(|| DIRECTORY.into());
         config.backup.archive_bytes_max = self.bytes_max;
+        // The disk of the archive can fail from the start.
+        config.allow_new_cluster = Some(true);
         config.log.segment_bytes = 8 << 10;
         config.snapshot.after_entries = 20;
         if let Some(entries) = self.log_entries_kept {

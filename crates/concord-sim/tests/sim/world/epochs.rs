@@ -128,6 +128,8 @@ impl Site<'_> {
         let mut config = self.world.config_of(number, Start::Alone);
         (config.from_archive, config.voters, config.backup.dir) = (true, None, Some(DIRECTORY.into()));
         config.takeover_after = self.takeover_after;
+        // The record alone must prevent a second cluster.
+        config.allow_new_cluster = Some(true);
         (self.configure)(&mut config);
         let (history, began) = (Arc::clone(&self.history), self.world.now_ms);
         let work = async move |db: Concord| {

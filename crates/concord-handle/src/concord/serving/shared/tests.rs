@@ -234,7 +234,7 @@ async fn a_command_creates_no_store_and_gives_the_directory_to_a_program() {
     let missing = dir.path().join("missing");
     let unfinished = tempfile::tempdir().unwrap();
     let mut failing = config(unfinished.path());
-    failing.allow_new_cluster = false;
+    failing.allow_new_cluster = Some(false);
     Concord::open(failing).await.unwrap_err();
     for path in [dir.path(), &missing, unfinished.path()] {
         let refused = Concord::open_for_command(config(path)).await.unwrap_err();

@@ -143,7 +143,7 @@ rows! {
     "cluster.name": text => (node.cluster_name),
         "name of the cluster; a node with a name lets only nodes with the same name join";
     "cluster.allow_new": boolean => (node.allow_new_cluster),
-        "let nodes without data form a new, empty cluster. In production, set it to `false` after the first start: nodes that find no cluster then wait";
+        "let nodes without data form a new, empty cluster; `true` allows that also beside backups. In production, set it to `false` after the first start: nodes that find no cluster then wait";
     "cluster.from_archive": boolean => (node.from_archive),
         "let a record in `backup.s3.url` or `backup.dir` decide who forms or continues the cluster, so that nodes need neither lasting disks nor seeds; implies `backup.continuous`";
     "cluster.takeover_after": duration => (node.takeover_after),

@@ -183,7 +183,7 @@ impl Survey {
 
     fn add_other_program(&mut self, secrets: &Secrets<'_>) {
         if self.facts.role == Role::ServerStandIn {
-            self.config.allow_new_cluster = false;
+            self.config.allow_new_cluster = Some(false);
             self.config.replace_damaged = false;
         }
         if let Some(program) = self.declared.other_program().cloned() {
@@ -198,7 +198,7 @@ impl Survey {
         config.memory_bytes = own.memory_bytes;
         config.temporary.clone_from(&own.temporary);
         config.settings_file.clone_from(&own.settings_file);
-        config.allow_new_cluster = false;
+        config.allow_new_cluster = Some(false);
         config.replace_damaged = false;
         config.keeps_machine_version = true;
         self.config = config;
