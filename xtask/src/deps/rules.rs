@@ -107,6 +107,7 @@ const OURS: [(&str, &[&str]); 29] = [
         "concord-cli",
         &[
             "concord-api",
+            "concord-dns",
             "concord-value",
             "concord-remote",
             "concord-http",

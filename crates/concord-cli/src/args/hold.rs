@@ -96,8 +96,9 @@ pub(crate) struct RegisterArgs {
     /// after a removal of the instance, and to processes that outlast the command after a signal. Without it, 5s.
     #[arg(long, value_parser = any_duration, requires = "command")]
     pub(crate) grace: Option<std::time::Duration>,
-    /// List the instance only while this address answers: `http://HOST:PORT/PATH` with a status from 200 to 399, or
-    /// `tcp://HOST:PORT`, which notices no hang. Three failures in a row deregister it, until the next success.
+    /// List the instance only while this address answers: `http://HOST:PORT/PATH` with a status from 200 to 299, or
+    /// `tcp://HOST:PORT`, which notices no hang. Up to three redirects to the same host and port are followed. Three
+    /// failures in a row deregister the instance, until the next success.
     #[arg(long, value_name = "URL")]
     pub(crate) check: Option<String>,
     /// The time from the start of one check to the start of the next.

@@ -88,13 +88,13 @@ async fn an_instance_is_listed_from_a_success_to_three_failures_in_a_row() {
     let mut service = Service::start().await;
     let mut command = service.register(node, &ECHO);
     assert_eq!(command.line(), "in");
-    service.answer(&[503, 400, 503, 503]).await;
+    service.answer(&[503, 400, 304, 503]).await;
     assert_eq!(instances(node).await, NONE);
     assert_eq!(shown(node, "leases").await["leases"], serde_json::json!([]));
 
-    service.answer(&[302]).await;
+    service.answer(&[204]).await;
     let first = listed(node).await;
-    assert!(command.error_line().contains("status 302"));
+    assert!(command.error_line().contains("status 204"));
     let revision = || {
         ok(node, &["put", "k", "v", "--output", "json"])
             .parse::<Value>()
@@ -102,7 +102,7 @@ async fn an_instance_is_listed_from_a_success_to_three_failures_in_a_row() {
             .as_u64()
     };
     let before = revision().unwrap();
-    service.answer(&[200, 500, 500, 399, 500, 500, 204]).await;
+    service.answer(&[200, 500, 500, 299, 500, 500, 204]).await;
     assert_eq!(revision(), Some(before + 1), "the checks have written nothing");
     assert_eq!(instances(node).await, std::slice::from_ref(&first));
 
@@ -121,6 +121,31 @@ async fn an_instance_is_listed_from_a_success_to_three_failures_in_a_row() {
     assert_eq!(command.exit_code().await, Some(143));
     assert_eq!(command.error_line(), "");
     assert_eq!(instances(node).await, NONE);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_redirect_does_not_hide_a_broken_service() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let mut service = Service::start().await;
+    let mut command = service.register(node, &ECHO);
+    assert_eq!(command.line(), "in");
+    for status in [200, 500, 500, 500] {
+        let (_, mut stream) = service.next().await;
+        let redirect = b"HTTP/1.1 301 Moved\r\nLocation: /up/\r\n\r\n";
+        stream.write_all(redirect).await.unwrap();
+        let (head, mut stream) = service.next().await;
+        assert!(head.starts_with("GET /up/ HTTP/1.1\r\n"), "{head}");
+        let answer = format!("HTTP/1.1 {status} X\r\n\r\n");
+        stream.write_all(answer.as_bytes()).await.unwrap();
+        if status == 200 {
+            listed(node).await;
+        }
+    }
+    wait_for_note(&mut command, "status 500");
+    unlisted(node).await;
+    command.signal(Signal::TERM);
+    assert_eq!(command.exit_code().await, Some(143));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

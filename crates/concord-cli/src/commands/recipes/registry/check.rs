@@ -1,18 +1,16 @@
 //! `--check`: asks a service at intervals whether it is ready. It only reports, and leaves the listing to others.
-//!
-//! Each check has a connection of its own, and writes its request itself. So no proxy, redirect or token can come into play.
+
+mod probe;
 
 use std::cell::RefCell;
 use std::convert::Infallible;
-use std::io;
 use std::time::Duration;
 
-use reqwest::Url;
-use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
+use concord_dns::Resolver;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
+use self::probe::Probe;
 use crate::args::RegisterArgs;
 use crate::error::CliError;
 use crate::output::note;
@@ -21,32 +19,12 @@ use crate::output::note;
 const FAILURES_MAX: u32 = 3;
 /// How long the first success may take before a note says why the instance is not listed.
 const NOTE_AFTER: Duration = Duration::from_secs(10);
-/// How much of an answer may come before the end of its final status line.
-const HEAD_BYTES_MAX: u64 = 64 << 10;
-/// How much of the rest is read and dropped. A server would log an error if its answer were cut off.
-const REST_BYTES_MAX: u64 = 1 << 20;
 
 /// The check of one instance.
 #[derive(Debug)]
 pub(super) struct Check {
-    target: Target,
+    probe: Probe,
     interval: Duration,
-    timeout: Duration,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Target {
-    /// `HOST:PORT`
-    address: String,
-    /// The request of HTTP. Without one, an accepted connection is a success.
-    request: Option<String>,
-}
-
-/// A check that has passed.
-struct Success {
-    cause: String,
-    /// The rest of an answer of HTTP.
-    rest: Option<BufReader<TcpStream>>,
 }
 
 impl Check {
@@ -56,15 +34,15 @@ impl Check {
             return Ok(None);
         };
         // The message omits the URL, which may contain a password.
-        let target = Target::parse(url).map_err(|reason| {
+        let probe = Probe::new(url, args.check_timeout, Resolver::default());
+        let probe = probe.map_err(|reason| {
             CliError::Usage(format!(
                 "the URL of `--check` {reason}: use http://HOST:PORT/PATH or tcp://HOST:PORT"
             ))
         })?;
         Ok(Some(Self {
-            target,
+            probe,
             interval: args.check_interval,
-            timeout: args.check_timeout,
         }))
     }
 
@@ -94,8 +72,8 @@ impl Check {
         loop {
             let began = Instant::now();
             let was_ready = *is_ready.borrow();
-            match self.ask().await {
-                Ok(Success { cause, rest }) => {
+            match self.probe.ask().await {
+                Ok(cause) => {
                     failures = 0;
                     first_failure.take();
                     if !was_ready {
@@ -104,8 +82,6 @@ impl Check {
                         ));
                         is_ready.send_replace(true);
                     }
-                    let time_left = self.interval.min(self.timeout).saturating_sub(began.elapsed());
-                    drop(timeout(time_left, discard(rest)).await);
                 }
                 Err(cause) => {
                     failures = failures.saturating_add(1);
@@ -121,162 +97,6 @@ impl Check {
                 }
             }
             sleep(self.interval.saturating_sub(began.elapsed())).await;
-        }
-    }
-
-    /// Checks once. The error is the cause of the failure.
-    async fn ask(&self) -> Result<Success, String> {
-        let address = &self.target.address;
-        match timeout(self.timeout, self.target.ask()).await {
-            Ok(Ok(success)) => Ok(success),
-            Ok(Err(error)) => Err(format!("{address}: {error}")),
-            Err(_) => Err(format!("{address}: no answer within {:?}", self.timeout)),
-        }
-    }
-}
-
-impl Target {
-    /// The error completes the sentence "The URL ...".
-    fn parse(text: &str) -> Result<Self, &'static str> {
-        let url = Url::parse(text).map_err(|_| "is invalid")?;
-        if !["http", "tcp"].contains(&url.scheme()) {
-            return Err("has an unsupported scheme");
-        }
-        if !url.username().is_empty() || url.password().is_some() {
-            return Err("has a user or a password");
-        }
-        let host = url.host_str().ok_or("has no host")?;
-        let port = url.port_or_known_default().ok_or("has no port")?;
-        if port == 0 {
-            return Err("has the port 0");
-        }
-        let address = format!("{host}:{port}");
-        let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
-        let path = format!("{}{query}", url.path());
-        if url.scheme() == "tcp" {
-            return match path.as_str() {
-                "" | "/" => Ok(Self {
-                    address,
-                    request: None,
-                }),
-                _ => Err("has a path, which `tcp` cannot ask for"),
-            };
-        }
-        let authority = url.authority();
-        let request = Some(format!(
-            "GET {path} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: concord-check\r\nAccept: */*\r\nConnection: close\r\n\r\n"
-        ));
-        Ok(Self { address, request })
-    }
-
-    async fn ask(&self) -> io::Result<Success> {
-        let mut stream = TcpStream::connect(&self.address).await?;
-        let Some(request) = &self.request else {
-            let cause = format!("{} accepts connections", self.address);
-            return Ok(Success { cause, rest: None });
-        };
-        stream.write_all(request.as_bytes()).await?;
-        let mut answer = BufReader::new(stream);
-        let status = read_status(&mut answer).await?;
-        if !(200..400).contains(&status) {
-            return Err(io::Error::other(format!("status {status}")));
-        }
-        Ok(Success {
-            cause: format!("{} answers with status {status}", self.address),
-            rest: Some(answer),
-        })
-    }
-}
-
-/// Reads an answer up to its status. It skips interim answers, such as 103.
-async fn read_status(answer: impl AsyncBufRead + Unpin) -> io::Result<u16> {
-    let mut head = answer.take(HEAD_BYTES_MAX);
-    loop {
-        let line = read_line(&mut head).await?;
-        let status = status_of(&line).ok_or_else(|| io::Error::other("the answer is not HTTP"))?;
-        if !(100..200).contains(&status) {
-            return Ok(status);
-        }
-        while !read_line(&mut head).await?.trim_ascii().is_empty() {}
-    }
-}
-
-async fn read_line(head: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Vec<u8>> {
-    let mut line = Vec::new();
-    head.read_until(b'\n', &mut line).await?;
-    if !line.ends_with(b"\n") {
-        return Err(io::Error::other("the answer has no status"));
-    }
-    Ok(line)
-}
-
-fn status_of(line: &[u8]) -> Option<u16> {
-    let status = line
-        .strip_prefix(b"HTTP/1.")?
-        .split(u8::is_ascii_whitespace)
-        .nth(1)?;
-    str::from_utf8(status).ok()?.parse().ok()
-}
-
-async fn discard(rest: Option<BufReader<TcpStream>>) {
-    if let Some(rest) = rest {
-        // The status has decided already.
-        drop(tokio::io::copy_buf(&mut rest.take(REST_BYTES_MAX), &mut tokio::io::sink()).await);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_url_gives_an_address_and_a_request() {
-        for (url, address, start) in [
-            (
-                "http://web:8080/up?a=b c#d",
-                "web:8080",
-                "GET /up?a=b%20c HTTP/1.1\r\nHost: web:8080\r\n",
-            ),
-            ("http://web", "web:80", "GET / HTTP/1.1\r\nHost: web\r\n"),
-            (
-                "http://[::1]:81/\r\nx",
-                "[::1]:81",
-                "GET /x HTTP/1.1\r\nHost: [::1]:81\r\n",
-            ),
-        ] {
-            let target = Target::parse(url).unwrap();
-            assert_eq!(target.address, address);
-            assert!(target.request.unwrap().starts_with(start), "{url}");
-        }
-        for url in ["tcp://[::1]:80", "tcp://[::1]:80/"] {
-            let target = Target::parse(url).unwrap();
-            assert_eq!((target.address.as_str(), target.request), ("[::1]:80", None));
-        }
-    }
-
-    #[tokio::test]
-    async fn only_the_final_status_of_http_counts() {
-        for (answer, status) in [
-            ("HTTP/1.1 200 OK\r\n", Some(200)),
-            ("HTTP/1.0 503\n", Some(503)),
-            (
-                "HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 204 No Content\r\n",
-                Some(204),
-            ),
-            ("HTTP/1.1 100 Continue\r\n\r\n", None),
-            ("HTTP/1.1 200", None),
-            ("220 ready\r\n", None),
-            ("", None),
-        ] {
-            assert_eq!(read_status(answer.as_bytes()).await.ok(), status, "{answer}");
-        }
-    }
-
-    #[tokio::test]
-    async fn an_endless_head_is_read_only_up_to_its_limit() {
-        for (start, filler) in [("", b'H'), ("HTTP/1.1 103 Early Hints\r\n", b'a')] {
-            let endless = start.as_bytes().chain(tokio::io::repeat(filler));
-            assert!(read_status(BufReader::new(endless)).await.is_err());
         }
     }
 }
