@@ -8,9 +8,9 @@ use super::ClientArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Find lines of all nodes by principal, operation, result or key, the newest first.
+    /// Find lines of all nodes by principal, operation, result or key, the newest first. Fails if a member is missing.
     Query(Box<AuditQueryArgs>),
-    /// Print all matching lines of one node in their original text, the oldest first.
+    /// Print all matching lines of all nodes in their original text, the oldest first. Fails if a member is missing.
     Export(Box<AuditExportArgs>),
     /// Verify that no line was edited, added, reordered or removed. Exits with 10 if one was.
     Verify(Box<AuditVerifyArgs>),
@@ -87,6 +87,9 @@ pub(crate) struct AuditQueryArgs {
 pub(crate) struct AuditExportArgs {
     #[command(flatten)]
     pub(crate) filter: AuditFilterArgs,
+    /// Export only the log of the node at the first endpoint.
+    #[arg(long, conflicts_with = "dir")]
+    pub(crate) this_node: bool,
     #[command(flatten)]
     pub(crate) place: AuditDirArgs,
     #[command(flatten)]

@@ -39,6 +39,18 @@ async fn put(node: &Node, key: &str) {
     .await;
 }
 
+/// A search prints the lines of the other members, and then fails.
+fn check_search_without_node_3(node: &Node) {
+    for words in [&["query"][..], &["query", "-o", "json"], &["export"]] {
+        let words = [&["audit"], words, &["--operation", "put"]].concat();
+        let partial = run(node, &words);
+        assert_eq!(partial.status.code(), Some(1), "{partial:?}");
+        assert!(stdout(&partial).contains("k2") && stderr(&partial).contains("lines of node 3 are missing"));
+        let own = ok(node, &[&words[..], &["--this-node"]].concat());
+        assert!(own.contains("k1") && !own.contains("k2"), "{own}");
+    }
+}
+
 #[tokio::test]
 async fn one_node_reports_the_health_and_the_audit_log_of_all() {
     let mut cluster = Cluster::of(3);
@@ -95,11 +107,16 @@ async fn one_node_reports_the_health_and_the_audit_log_of_all() {
     assert!(!ok(node, &["audit", "query", "--this-node"]).contains("k2"));
     fails(node, &["audit", "query", "--cursor", "N1.2"], 4, "cursor");
 
+    let exported = ok(node, &["audit", "export"]);
+    assert!(
+        keys.iter().all(|key| exported.contains(&format!("\"{key}\""))),
+        "{exported}"
+    );
+
     cluster.node(3).kill();
     let node = &cluster.nodes[0];
     health(node, 1, "degraded     members       node 3 does not answer").await;
-    let partial = run(node, &["audit", "query", "--operation", "put"]);
-    assert!(stdout(&partial).contains("k2") && stderr(&partial).contains("lines of node 3 are missing"));
+    check_search_without_node_3(node);
     cluster.node(2).kill();
     health(&cluster.nodes[0], 7, "1 of 3 voters answer").await;
 }

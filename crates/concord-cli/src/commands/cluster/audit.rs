@@ -1,5 +1,6 @@
 //! Commands for the audit logs of running nodes, or for the files in a directory.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -7,10 +8,13 @@ use std::time::SystemTime;
 use concord_core::calendar;
 use concord_core::plural::counted;
 use concord_query::when;
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::args::{AuditCommand, AuditDirArgs, AuditFilterArgs, AuditQueryArgs, AuditVerifyArgs};
+use crate::args::{
+    AuditCommand, AuditDirArgs, AuditExportArgs, AuditFilterArgs, AuditQueryArgs, AuditVerifyArgs,
+};
 use crate::error::CliError;
 use crate::output::{cell, plain};
 use crate::session::Session;
@@ -19,7 +23,7 @@ use concord_input::secret::{oddity, read_shared};
 use concord_input::value::{Origin, clean};
 use concord_kv::audit::{AuditCursor, AuditDirectory};
 use concord_kv::config::Secret;
-use concord_remote::http::Request;
+use concord_remote::http::{Answer, Request};
 
 const AUDIT: &str = "/api/v1/audit";
 
@@ -30,18 +34,15 @@ pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result
             "`{option}` needs the directory of the files: give DIR, or `--dir`"
         )));
     }
-    // Every node has its own log. Only a query can search all of them, through any endpoint.
-    if !matches!(command, AuditCommand::Query(_)) {
+    // Every node has its own log. Only a query and an export can search all of them, through any endpoint.
+    if !matches!(command, AuditCommand::Query(_) | AuditCommand::Export(_)) {
         session.client = session.client.first_only();
     }
     match command {
         AuditCommand::Query(args) => query(session, args).await,
         AuditCommand::Export(args) => match &args.place.dir {
             Some(dir) => export_files(session, dir, &args.place, &args.filter),
-            None => {
-                let request = filtered(Request::get(AUDIT), &args.filter)?;
-                export(session, &request).await
-            }
+            None => export(session, args).await,
         },
         AuditCommand::Verify(args) => verify(session, args).await,
         AuditCommand::Status(_) => {
@@ -72,6 +73,7 @@ pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result
 }
 
 async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliError> {
+    let mut missing = Vec::new();
     let (lines, cursor) = match &args.place.dir {
         Some(dir) => {
             let cursor = args.cursor.as_deref().map(str::parse::<AuditCursor>).transpose();
@@ -88,11 +90,14 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
             (lines.collect(), page.cursor.map(|cursor| cursor.to_string()))
         }
         None => {
-            let mut answer = ask(session, args).await?;
+            let answer = ask(session, args).await?;
+            missing = answer.data::<Page>()?.missing;
+            let mut answer: Value = answer.data()?;
             let warnings = answer.get("warnings").and_then(Value::as_array);
             warn(session, warnings.into_iter().flatten().filter_map(Value::as_str))?;
             if session.out.is_json() {
-                return session.out.json(&answer);
+                session.out.json(&answer)?;
+                return check_members(session, &missing);
             }
             let cursor = answer
                 .get("next_cursor")
@@ -119,56 +124,44 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
         }
     }
     session.out.table(&head, rows)?;
-    match cursor {
-        Some(cursor) => session.out.hint(&format!("more: --cursor {cursor}")),
-        None => Ok(()),
+    if let Some(cursor) = cursor {
+        session.out.hint(&format!("more: --cursor {cursor}"))?;
     }
+    check_members(session, &missing)
 }
 
-/// Returns a page of running nodes, and warns of each node whose lines it lacks.
-async fn ask(session: &mut Session, args: &AuditQueryArgs) -> Result<Value, CliError> {
+/// Returns a page of running nodes.
+async fn ask(session: &Session, args: &AuditQueryArgs) -> Result<Answer, CliError> {
     let request = filtered(Request::get(AUDIT), &args.filter)?
         .query("first", args.oldest.then_some("oldest"))
         .query("limit", Some(args.limit))
         .query("cursor", args.cursor.as_ref());
     let is_of_one = |cursor: &String| cursor.parse::<AuditCursor>().is_ok();
-    if !args.this_node && !args.cursor.as_ref().is_some_and(is_of_one) {
-        match session
-            .client
-            .send(&request.clone().query("nodes", Some("all")))
-            .await
-        {
-            Err(error) if error.code() == "invalid_request" => {
-                // Only a node that does not know the parameter accepts the same request without it.
-                let answer = session
-                    .client
-                    .first_only()
-                    .send(&request)
-                    .await
-                    .map_err(|_| error)?;
-                let warning =
-                    "warning: a node of an older release searches only its own log: ask each endpoint";
-                session.out.hint(warning)?;
-                return Ok(answer.data()?);
-            }
-            answer => {
-                let answer: Value = answer?.data()?;
-                for node in answer
-                    .get("missing")
-                    .and_then(Value::as_array)
-                    .into_iter()
-                    .flatten()
-                {
-                    let (id, reason) = (plain(node.get("node_id")), plain(node.get("reason")));
-                    session
-                        .out
-                        .hint(&format!("warning: the lines of node {id} are missing: {reason}"))?;
-                }
-                return Ok(answer);
-            }
-        }
+    let this_node = args.this_node || args.cursor.as_ref().is_some_and(is_of_one);
+    search(session, request, this_node).await
+}
+
+/// Sends a search to the node at the first endpoint, or through any endpoint to all members.
+async fn search(session: &Session, request: Request, this_node: bool) -> Result<Answer, CliError> {
+    if this_node {
+        return Ok(session.client.first_only().send(&request).await?);
     }
-    Ok(session.client.first_only().send(&request).await?.data()?)
+    Ok(session.client.send(&request.query("nodes", Some("all"))).await?)
+}
+
+/// Fails if the printed lines lack those of a member.
+fn check_members(session: &mut Session, missing: &[Missing]) -> Result<(), CliError> {
+    if missing.is_empty() {
+        return Ok(());
+    }
+    session.out.flush()?;
+    let describe =
+        |Missing { node_id, reason }: &Missing| format!("the lines of node {node_id} are missing: {reason}");
+    let message = format!(
+        "{}. Run the command again when every member answers and has an audit log, or read one log with --this-node",
+        Vec::from_iter(missing.iter().map(describe)).join("; ")
+    );
+    Err(CliError::request("incomplete", message))
 }
 
 /// Prints why a page may lack requests that match.
@@ -228,31 +221,41 @@ fn about(line: &Value) -> String {
 }
 
 /// One page of lines, with the exact bytes of the file.
-#[derive(serde::Deserialize)]
+#[derive(Deserialize)]
 struct Page {
     lines: Vec<Box<RawValue>>,
     next_cursor: Option<String>,
     #[serde(default)]
+    missing: Vec<Missing>,
+    #[serde(default)]
     warnings: Vec<String>,
 }
 
+/// A member whose log was not searched.
+#[derive(Deserialize)]
+struct Missing {
+    node_id: u64,
+    reason: String,
+}
+
 /// Exports page by page, so that an interrupted answer costs only one page.
-async fn export(session: &mut Session, request: &Request) -> Result<(), CliError> {
-    let mut cursor = None;
+async fn export(session: &mut Session, args: &AuditExportArgs) -> Result<(), CliError> {
+    let request = filtered(Request::get(AUDIT), &args.filter)?
+        .query("first", Some("oldest"))
+        .query("limit", Some(1_000));
+    let mut cursor: Option<String> = None;
+    let mut missing = BTreeMap::new();
     loop {
-        let asked = request
-            .clone()
-            .query("first", Some("oldest"))
-            .query("limit", Some(1_000));
-        let answer = session.client.send(&asked.query("cursor", cursor)).await?;
-        let page: Page = answer.data()?;
+        let asked = request.clone().query("cursor", cursor);
+        let page: Page = search(session, asked, args.this_node).await?.data()?;
         for line in &page.lines {
             session.out.json_lines(format!("{line}\n").as_bytes())?;
         }
         warn(session, &page.warnings)?;
+        missing.extend(page.missing.into_iter().map(|member| (member.node_id, member)));
         cursor = page.next_cursor;
         if cursor.is_none() {
-            return Ok(());
+            return check_members(session, &Vec::from_iter(missing.into_values()));
         }
     }
 }
