@@ -126,7 +126,7 @@ impl Out {
     }
 }
 
-fn output_error(error: io::Error) -> CliError {
+pub(crate) fn output_error(error: io::Error) -> CliError {
     if error.kind() == io::ErrorKind::BrokenPipe {
         return CliError::ReaderGone;
     }

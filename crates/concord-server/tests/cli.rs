@@ -13,12 +13,15 @@ mod encryption;
 #[cfg(feature = "etcd")]
 mod etcd_check;
 mod etcd_import;
+#[cfg(target_os = "linux")]
+mod exports;
 mod expressions;
 #[cfg(target_os = "linux")]
 mod huge_pages;
 mod imports;
 mod jobs;
 mod leases;
+mod listings;
 #[cfg(target_os = "linux")]
 mod locked_jobs;
 #[cfg(target_os = "linux")]

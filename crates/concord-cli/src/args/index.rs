@@ -97,7 +97,7 @@ pub(crate) struct LookupArgs {
     /// Treat all values as text.
     #[arg(long)]
     pub(crate) text: bool,
-    /// The maximum number of records. With --all, the number per request.
+    /// Print one page with at most this number of records. With --all, the number per request.
     #[arg(long)]
     pub(crate) limit: Option<u32>,
     /// Print the greatest values first.
@@ -109,10 +109,10 @@ pub(crate) struct LookupArgs {
     /// With --keys-only: end each key with a NUL instead of a line end, for `xargs -0`.
     #[arg(long, short = '0', requires = "keys_only")]
     pub(crate) null: bool,
-    /// Continue after an earlier lookup.
+    /// Print the page after that of an earlier lookup.
     #[arg(long)]
     pub(crate) cursor: Option<String>,
-    /// Read all pages, at the revision of the first.
+    /// Print all pages also with --limit or --cursor. They have the revision of the first.
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]

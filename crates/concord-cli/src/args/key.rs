@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
 
-use super::{ClientArgs, IdempotencyArgs, ParamArgs, ReadArgs};
+use super::{ClientArgs, IdempotencyArgs, InputArgs, ParamArgs, ReadArgs};
 
 #[derive(Debug, Args)]
 pub(crate) struct KeyArgs {
@@ -120,6 +120,8 @@ pub(crate) struct PutManyArgs {
     #[arg(value_hint = ValueHint::FilePath)]
     pub(crate) file: PathBuf,
     #[command(flatten)]
+    pub(crate) read: InputArgs,
+    #[command(flatten)]
     pub(crate) idempotency: IdempotencyArgs,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
@@ -205,7 +207,7 @@ pub(crate) struct ScanArgs {
     /// Only keys before this one.
     #[arg(long)]
     pub(crate) end: Option<String>,
-    /// The maximum number of keys. With --all, the number per request.
+    /// Print one page with at most this number of keys. With --all, the number per request.
     #[arg(long)]
     pub(crate) limit: Option<u32>,
     /// Print the last key first.
@@ -217,10 +219,10 @@ pub(crate) struct ScanArgs {
     /// With --keys-only: end each key with a NUL instead of a line end, for `xargs -0`.
     #[arg(long, short = '0', requires = "keys_only")]
     pub(crate) null: bool,
-    /// Continue after an earlier scan.
+    /// Print the page after that of an earlier scan.
     #[arg(long)]
     pub(crate) cursor: Option<String>,
-    /// Read all pages, at the revision of the first.
+    /// Print all pages also with --limit or --cursor. They have the revision of the first.
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]

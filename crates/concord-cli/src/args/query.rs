@@ -43,14 +43,14 @@ pub(crate) struct QueryArgs {
     /// Skip this number of matching records.
     #[arg(long)]
     pub(crate) offset: Option<u64>,
-    /// The maximum number of records. With --all, the number per request. With --delete, the number of keys
-    /// to delete.
+    /// Print one page with at most this number of records. With --all, the number per request. With --delete,
+    /// the number of keys to delete.
     #[arg(long)]
     pub(crate) limit: Option<u32>,
     /// Print a field instead of the value, as NAME=EXPRESSION or an expression. Can be repeated.
     #[arg(long, value_name = "FIELD")]
     pub(crate) select: Vec<String>,
-    /// The maximum number of records that one request scans.
+    /// The maximum number of records that one request scans. Without --all, the command sends only one.
     #[arg(long, value_name = "N")]
     pub(crate) max_scanned: Option<u64>,
     /// Print keys without their values.
@@ -72,10 +72,11 @@ pub(crate) struct QueryArgs {
     /// Print how the query would run.
     #[arg(long, group = "verb")]
     pub(crate) explain: bool,
-    /// Continue after an earlier query.
+    /// Print the page after that of an earlier query.
     #[arg(long, conflicts_with_all = ["delete", "explain"])]
     pub(crate) cursor: Option<String>,
-    /// Read all pages, at the revision of the first. With --delete and without a filter: delete every key.
+    /// Print all pages also with --limit, --cursor or --max-scanned. They have the revision of the first. With --delete
+    /// and without a filter: delete every key.
     #[arg(long, conflicts_with = "explain")]
     pub(crate) all: bool,
     #[command(flatten)]

@@ -6,7 +6,7 @@ use super::{ClientArgs, any_duration};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueueCommand {
-    /// List the first 1,000 queues with the numbers of their jobs, workers and schedules.
+    /// List all queues with the numbers of their jobs, workers and schedules.
     List {
         /// Only queues whose names have this prefix. `ID#` selects those of a tenant.
         #[arg(long)]

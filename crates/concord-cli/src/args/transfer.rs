@@ -35,21 +35,21 @@ pub(crate) enum InputFormat {
     Toml,
 }
 
-/// How a file is read. The default is for commands that lack these options.
+/// How a file is read.
 #[derive(Debug, Default, Args)]
 pub(crate) struct InputArgs {
     /// The format of the file. Without it, names that end in .csv, .tsv, .env and .toml give the format, and all other
-    /// input is JSON.
-    #[arg(long, value_enum, conflicts_with = "etcd_snapshot")]
+    /// input is JSON. A line that programs read in different ways is then an error.
+    #[arg(long, value_enum)]
     pub(crate) format: Option<InputFormat>,
     /// In a table: leave out the column with this name. Can be repeated.
-    #[arg(long, value_name = "NAME", conflicts_with = "etcd_snapshot")]
+    #[arg(long, value_name = "NAME")]
     pub(crate) skip_column: Vec<String>,
     /// In a table: remove spaces around cells, except within quotes.
-    #[arg(long, conflicts_with = "etcd_snapshot")]
+    #[arg(long)]
     pub(crate) trim: bool,
     /// In a .env file: store ${NAME} as it is written.
-    #[arg(long, conflicts_with = "etcd_snapshot")]
+    #[arg(long)]
     pub(crate) keep_variables: bool,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct ImportArgs {
     pub(crate) from_line: usize,
     /// Write the keys and leases of an etcd snapshot, of a copy of the file `member/snap/db`, or of the data directory of a
     /// stopped etcd. An empty cluster also gets the revisions, the history, users and roles. `-` is standard input.
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with_all = ["file", "from_line"])]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with_all = ["file", "from_line", "format", "skip_column", "trim", "keep_variables"])]
     pub(crate) etcd_snapshot: Option<PathBuf>,
     /// Only keys with this prefix.
     #[arg(long, value_name = "TEXT")]
@@ -95,12 +95,15 @@ pub(crate) struct ImportArgs {
     #[arg(long, conflicts_with = "etcd_snapshot")]
     pub(crate) if_absent: bool,
     /// At the end, delete the keys under the prefix that the file does not have. Keys with a lease stay. An input that
-    /// says that it is incomplete is rejected.
+    /// is empty or incomplete is rejected.
     #[arg(long, conflicts_with_all = ["etcd_snapshot", "from_line"])]
     pub(crate) prune: bool,
     /// With --prune and without a prefix: confirm that it applies to every key.
     #[arg(long, requires = "prune")]
     pub(crate) all: bool,
+    /// With --prune: accept a prefix that ends in a letter or digit, although `web` also covers the keys of `web-admin/`.
+    #[arg(long, requires = "prune")]
+    pub(crate) open_prefix: bool,
     /// Leave out the records that have a lease, as `export` does.
     #[arg(long, conflicts_with = "etcd_snapshot")]
     pub(crate) skip_leased: bool,

@@ -32,7 +32,8 @@ pub(crate) async fn tokens(
         TokenCommand::Generate(_) => {
             let entropy = random::<ENTROPY_BYTES>();
             let entropy = entropy.map_err(|error| CliError::Usage(error.to_string()))?;
-            out.line(Secret::from_entropy(&entropy).expose())
+            let secret = Secret::from_entropy(&entropy);
+            out.answer(&json!({ "token": secret.expose() }), secret.expose())
         }
         TokenCommand::Create(args) => {
             let create = db

@@ -183,6 +183,11 @@ pub(super) fn limit(asked: Option<u32>, default: usize) -> Result<usize, Error> 
     }
 }
 
+/// Returns whether a listing prints every page: unless an option asks for a single one, and `--all` is not given.
+pub(super) const fn is_whole(all: bool, limit: Option<u32>, cursor: Option<&str>) -> bool {
+    all || (limit.is_none() && cursor.is_none())
+}
+
 /// Prints the page at `cursor`, and with `all` also the pages after it. `page` prints one, and returns the cursor of
 /// the next.
 pub(super) async fn pages(

@@ -41,6 +41,14 @@ pub(crate) fn limits_addresses() -> bool {
 /// The variable that names the home directory.
 pub(crate) const HOME: &str = "HOME";
 
+/// The largest write that a pipe takes completely or not at all.
+pub(crate) const PIPE_BYTES_MAX: usize = nix::libc::PIPE_BUF;
+
+/// Returns whether every write goes to the end of the file, as after `>>`.
+pub(crate) fn is_appending(file: &File) -> io::Result<bool> {
+    Ok(rustix::fs::fcntl_getfl(file)?.contains(rustix::fs::OFlags::APPEND))
+}
+
 /// Returns standard input or output as a file.
 pub(crate) fn file_of(stream: impl AsFd) -> io::Result<File> {
     Ok(stream.as_fd().try_clone_to_owned()?.into())

@@ -65,6 +65,14 @@ const ENABLE_LINE_INPUT: u32 = 2;
 const ENABLE_ECHO_INPUT: u32 = 4;
 const ENABLE_VIRTUAL_TERMINAL_PROCESSING: u32 = 4;
 
+/// Windows promises no size. This is the smallest one of POSIX.
+pub(crate) const PIPE_BYTES_MAX: usize = 512;
+
+/// A handle does not tell, so the answer is the one that leaves the length of the file alone.
+pub(crate) fn is_appending(_: &File) -> io::Result<bool> {
+    Ok(true)
+}
+
 pub(crate) fn file_of(stream: impl AsHandle) -> io::Result<File> {
     Ok(stream.as_handle().try_clone_to_owned()?.into())
 }

@@ -57,11 +57,32 @@ impl Concord {
     ///
     /// Those of [`Concord::scan`].
     pub async fn queues(&self, prefix: &str) -> Result<Vec<QueueStatus>, Error> {
+        self.first_queues(prefix, QUEUES_LISTED_MAX).await
+    }
+
+    /// Does the same for any number of queues: for the command line.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::scan`].
+    #[doc(hidden)]
+    pub async fn all_queues(&self, prefix: &str) -> Result<Vec<QueueStatus>, Error> {
+        self.first_queues(prefix, usize::MAX).await
+    }
+
+    async fn first_queues(&self, prefix: &str, count_max: usize) -> Result<Vec<QueueStatus>, Error> {
         let ((tenant, bare), mut found) = (split_name(prefix)?, Vec::new());
-        self.add_queues(tenant, bare, &mut found).await?;
-        if tenant.is_none() {
-            for tenant in self.tenants_with_queues(prefix).await? {
-                self.add_queues(Some(&tenant), "", &mut found).await?;
+        self.add_queues(tenant, bare, count_max, &mut found).await?;
+        let mut stems = Vec::from_iter(tenant.is_none().then(|| prefix.to_owned()));
+        while let Some(stem) = stems.pop() {
+            let mut tenants = self.tenants_with_queues(&stem).await?;
+            // A full list may lack tenants, and has no cursor. So each next character of an id gets a list of its own.
+            if tenants.len() == QUEUES_LISTED_MAX && count_max > QUEUES_LISTED_MAX {
+                tenants.retain(|id| *id == stem);
+                stems.extend(('-'..='z').rev().map(|next| format!("{stem}{next}")));
+            }
+            for tenant in tenants {
+                self.add_queues(Some(&tenant), "", count_max, &mut found).await?;
             }
         }
         Ok(found)
@@ -71,11 +92,12 @@ impl Concord {
         &self,
         tenant: Option<&str>,
         prefix: &str,
+        count_max: usize,
         found: &mut Vec<QueueStatus>,
     ) -> Result<(), Error> {
         let root = queue::root(tenant);
         let mut range = KeyRange::prefix(format!("{root}{prefix}"));
-        for _ in found.len()..QUEUES_LISTED_MAX {
+        for _ in found.len()..count_max {
             let Some(first) = first_key(self.scan().within(range.clone())).await? else {
                 break;
             };

@@ -146,3 +146,32 @@ async fn an_import_does_what_its_dry_run_lists() {
         (1, "+ a/held\n+ b\n".to_owned())
     );
 }
+
+#[tokio::test]
+async fn a_wrong_prefix_neither_prunes_a_neighbour_nor_passes_a_review() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let directory = tempfile::tempdir().unwrap();
+    let path = file(directory.path(), "web.toml", "a = 'new'\n");
+    ok(node, &words("put x/web-admin/a 1"));
+    for option in ["--to-prefix x/web", "--prefix x/web", "--to-prefix x/ü --dry-run"] {
+        let line = format!("import {path} --prune {option}");
+        fails(node, &words(&line), 2, "--open-prefix");
+    }
+    let line = format!("diff now {path} --prefix x/web/");
+    fails(node, &words(&line), 2, "--to-prefix ''");
+    assert_eq!(
+        diff(
+            node,
+            &format!("now {path} --prefix x/web/ --to-prefix= --keys-only")
+        ),
+        (1, "+ a\n".to_owned())
+    );
+    ok(node, &words(&format!("import {path} --prune --to-prefix x/web/")));
+    assert_eq!(ok(node, &words("scan --keys-only")), "x/web-admin/a\nx/web/a\n");
+    ok(
+        node,
+        &words(&format!("import {path} --prune --to-prefix x/web --open-prefix")),
+    );
+    assert_eq!(ok(node, &words("scan --keys-only")), "x/weba\n");
+}

@@ -91,6 +91,8 @@ async fn an_import_that_cannot_keep_revisions_says_so_or_fails() {
         ok(node, remove);
     }
     assert_eq!(ok(node, &words), "wrote 55 keys and 2 leases\n");
-    let again = run(node, &words[..3]);
+    let again = run(node, &[&words[..3], &["-o", "json"]].concat());
+    let answer: serde_json::Value = serde_json::from_slice(&again.stdout).unwrap();
+    assert_eq!(answer["keys"], 55);
     assert!(again.status.success() && stderr(&again).contains("cannot keep the revisions"));
 }

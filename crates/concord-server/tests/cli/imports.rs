@@ -79,6 +79,7 @@ async fn a_message_names_the_line_and_the_option_that_reads_it() {
         let words = ["import", file.to_str().unwrap()];
         let first = run(node, &words);
         let message = stderr(&first);
+        assert_eq!(first.status.code(), Some(4), "{message}");
         assert_eq!(message.lines().count(), 1, "{message}");
         assert!(message.contains(&format!("line {line}")), "{message}");
         assert!(message.contains(option.trim_end_matches(" note")), "{message}");
@@ -88,6 +89,68 @@ async fn a_message_names_the_line_and_the_option_that_reads_it() {
         );
         assert_eq!(ok(node, &["get", "--raw", "k"]), value);
     }
+}
+
+#[tokio::test]
+async fn an_ambiguous_or_invalid_file_writes_nothing() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let desk = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        let path = desk.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        path.to_str().unwrap().to_owned()
+    };
+    // More records than one batch has come before the last line.
+    let rows: String = (0..600).map(|n| format!("k{n}\tv\t\n")).collect();
+    let table = |name: &str, last: &str| file(name, &format!("key\tvalue\tttl\n{rows}{last}\n"));
+    let invalid = table("invalid.tsv", "z\tv\tsoon");
+    for path in [&table("a.tsv", "z\ta\\nb"), &invalid] {
+        fails(node, &["import", path], 4, "line 602");
+    }
+    let mut redirected = concord();
+    redirected.args([
+        "import",
+        "-",
+        "--format",
+        "csv",
+        "--endpoints",
+        &node.http.to_string(),
+    ]);
+    let mut import = |path: &str| {
+        redirected
+            .stdin(std::fs::File::open(path).unwrap())
+            .output()
+            .unwrap()
+    };
+    assert_eq!(import(&invalid).status.code(), Some(4));
+
+    let env = file("a.env", "PW=p\\ w\n");
+    let consul = file("a.json", r#"[{"key":"a","value":"aGVsbG8gd29ybGQ="}]"#);
+    let java = file("a.properties", "url=jdbc\\:h2\n");
+    for command in ["import", "put-many", "diff"] {
+        fails(node, &[command, &env], 4, "--format env-shell");
+        fails(node, &[command, &consul], 4, "--format json");
+        fails(node, &[command, &java], 4, "no format has the rules");
+    }
+    assert_eq!(ok(node, &["query", "--count"]), "0\n");
+
+    ok(node, &["put-many", &env, "--format", "env-shell"]);
+    assert_eq!(ok(node, &["diff", &env, "--format", "env-shell"]), "");
+    let exported = file("a.jsonl", &ok(node, &["export"]));
+    assert_eq!(ok(node, &["diff", &exported, &env, "--format", "env-shell"]), "");
+    let named = ok(node, &["import", &env, "--format", "env", "-o", "json"]);
+    assert_eq!(named.parse::<Value>().unwrap()["written"], 1);
+    assert_eq!(ok(node, &["get", "PW"]), "p\\ w\n");
+    let chosen = run(node, &["import", &java, "--format", "env"]);
+    assert!(
+        chosen.status.success() && !stderr(&chosen).contains("env-shell"),
+        "{chosen:?}"
+    );
+    assert_eq!(
+        stdout(&import(&table("valid.tsv", "z\tv"))),
+        "wrote 601 records\n"
+    );
 }
 
 #[cfg(target_os = "linux")]

@@ -12,6 +12,8 @@ async fn tokens_roles_and_acls_work_under_cluster() {
     let under = |line: &str| ok(node, &format!("cluster {line}").split(' ').collect::<Vec<_>>());
     assert!(under("status").contains("leader"));
     assert_eq!(under("members").lines().count(), 2, "the header and one member");
+    let generated: Value = under("token generate -o json").parse().unwrap();
+    assert!(generated["token"].is_string());
     let secret = under("token create");
     let secret = secret.trim();
     let may = |key: &str| {

@@ -155,9 +155,19 @@ async fn missing_rights_do_not_look_like_missing_data() {
         assert!(output.status.success(), "{output:?}");
         stderr(&output).to_owned()
     };
-    // No hidden key exists, so the note follows from the rights alone.
-    assert!(notes(&["export", "shop/"]).contains("may not read every key with the prefix `shop/`"));
-    assert!(notes(&["diff", "now", "--prefix", "shop/"]).contains("hidden keys"));
+    // No hidden key exists, so the refusal follows from the rights alone.
+    site.is_refused(
+        &["export", "shop/"],
+        6,
+        "may not read every key with the prefix `shop/`",
+    );
+    site.is_refused(&["export"], 6, "--partial");
+    site.is_refused(&["diff", "now", "--prefix", "shop/"], 6, "--partial");
+    assert!(
+        site.as_member(&["export", "shop/", "--partial"])
+            .contains("shop/pub/a")
+    );
+    assert_eq!(notes(&["diff", "now", "--prefix", "shop/", "--partial"]), "");
     assert_eq!(notes(&["export", "shop/pub/"]), "");
     site.is_refused(&["watch", "shop/secret/"], 6, "forbidden");
 
@@ -181,6 +191,30 @@ async fn missing_rights_do_not_look_like_missing_data() {
     site.as_root(&["acl", "delete", "r", "shop/pub/*"]);
     assert_eq!(watch.exit_code().await, Some(6));
     assert_eq!(watch.line(), "");
+}
+
+#[tokio::test]
+async fn without_a_prefix_a_tenant_exports_and_prunes_its_namespace() {
+    let site = Site::start().await;
+    site.as_root(&["tenant", "create", "acme"]);
+    site.as_root(&["role", "create", "r", "read,delete", "--at", "shared/*"]);
+    let token = site.as_root(&["token", "create", "--role", "tenant_acme", "--role", "r"]);
+    std::fs::write(&site.member, token).unwrap();
+    for key in ["acme:a", "shared/b", "other"] {
+        site.as_root(&["put", key, "1"]);
+    }
+    let exported = site.as_member(&["export"]);
+    assert_eq!(exported, site.as_root(&["export", "acme:"]));
+    let file = format!("{}.jsonl", site.member);
+    std::fs::write(&file, exported).unwrap();
+    assert_eq!(site.as_member(&["diff", &file]), "");
+    site.as_root(&["put", "acme:surplus", "1"]);
+    site.as_member(&["import", &file, "--prune", "--all"]);
+    assert_eq!(
+        site.as_root(&["scan", "--keys-only"]),
+        "acme:a\nother\nshared/b\n"
+    );
+    site.is_refused(&["export", "a"], 6, "--partial");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use crate::args::ClientArgs;
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
-    /// Only keys with this prefix.
+    /// Only keys with this prefix. For the token of a tenant, the default is its namespace.
     #[arg(value_name = "PREFIX", conflicts_with = "prefix")]
     pub(crate) positional: Option<String>,
     /// The same as PREFIX.
@@ -23,6 +23,9 @@ pub(crate) struct ExportArgs {
     /// while the lease exists.
     #[arg(long)]
     pub(crate) with_leases: bool,
+    /// Export the keys that the token may read. Without this option, the command fails unless it may read all of them.
+    #[arg(long)]
+    pub(crate) partial: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::key::{check_size, json_from, key_of, no_such_key};
 use super::lines::{Lines, Records, operations};
-use crate::args::{ConditionArgs, DeleteArgs, GetArgs, InputArgs, PutManyArgs, TouchArgs, TxnArgs};
+use crate::args::{ConditionArgs, DeleteArgs, GetArgs, PutManyArgs, TouchArgs, TxnArgs};
 use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
 use crate::input::name_of;
@@ -151,7 +151,7 @@ pub(super) async fn touch(Session { db, out, .. }: &mut Session, args: &TouchArg
 
 /// `concord put-many`
 pub(crate) async fn put(session: &mut Session, args: &PutManyArgs) -> Result<(), CliError> {
-    let (mut records, _) = Records::open(&args.file, &InputArgs::default(), 1)?;
+    let (mut records, _) = Records::open(&args.file, &args.read, 1)?;
     let mut lines = Lines::default();
     while lines.read(&mut records)? {
         check_size(&name_of(&args.file), lines.bytes())?;

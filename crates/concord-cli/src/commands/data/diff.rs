@@ -11,12 +11,12 @@ use concord_api::{Format, KeyBody, ValueBody};
 use concord_kv::Concord;
 use concord_kv::read::Scan;
 use concord_kv::undo::When;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 
 use super::compare::{self, Entries, Entry, Pair, Pairs};
 use super::lines::{Lines, Records, Selection};
-use super::rights::warn_if_partial;
+use super::rights;
 use crate::args::{ClientArgs, DiffArgs, InputArgs, TlsArgs};
 use crate::commands::files::context;
 use crate::commands::options::{self, Given as _};
@@ -52,8 +52,16 @@ pub(crate) async fn diff(
     let (old_db, new_db) = (old.handle(&session.db, client)?, new.handle(&session.db, client)?);
     let of_old = Selection::new(args.prefix.as_deref(), args.to_prefix.as_deref());
     let of_new = Selection::new(Some(&of_old.to), None);
-    let old = old.entries(&old_db, of_old, args.with_leases).await?;
-    let new = new.entries(&new_db, of_new, args.with_leases).await?;
+    let plain = InputArgs::default();
+    // An export can be compared with a file that needs --format.
+    let input_of = |side: &Side<'_>, other: &Side<'_>| match (side, other) {
+        (Side::File(path), Side::File(_)) if path.extension().is_some_and(|end| end == "jsonl") => &plain,
+        _ => &args.read,
+    };
+    let old_input = input_of(&old, &new);
+    let new_input = input_of(&new, &old);
+    let old = old.entries(&old_db, of_old, old_input, args).await?;
+    let new = new.entries(&new_db, of_new, new_input, args).await?;
     match print_all(&mut session.out, Pairs::new(old, new), args.keys_only).await {
         Ok(0) => Ok(()),
         // Only differences are printed, so there was one.
@@ -120,39 +128,49 @@ impl<'a> Side<'a> {
         self,
         db: &'d Concord,
         keys: Selection,
-        with_leases: bool,
+        input: &InputArgs,
+        args: &DiffArgs,
     ) -> Result<Entries<'d>, CliError> {
         let all = match self {
-            Self::File(path) => {
-                let mut lines = Lines::of(keys);
-                let read = Records::open(&path, &InputArgs::default(), 1)
-                    .and_then(|(records, _)| compare::of_file(records, &mut lines, |_| Ok(())));
-                let in_file = |error| CliError::Stopped {
-                    error: Box::new(error),
-                    hint: format!("in {}", name_of(&path)),
-                };
-                let (records, gap) = read.map_err(in_file)?;
-                lines.note_expired();
-                if let Some(gap) = gap {
-                    crate::output::note(&format!("{} is incomplete: {gap}", name_of(&path)));
-                }
-                records.sorted()
-            }
+            Self::File(path) => entries_of_file(&path, keys, input)?,
             Self::Cluster { revision, at, .. } => {
+                let prefix = rights::readable(db, &keys.from, args.partial).await?;
                 let revision = options::revision_at(db, revision, at).await?;
-                let prefix = keys.from.clone();
                 let scan = db.scan().prefix(&prefix).given(revision, Scan::revision);
-                let mut entries = compare::of_scan(scan, keys).fuse();
-                // If the cluster does not answer, its error is the only message.
-                let first = entries.try_next().await?;
-                warn_if_partial(db, &prefix, "hidden keys count as absent").await;
-                stream::iter(first.map(Ok)).chain(entries).boxed_local()
+                compare::of_scan(scan, keys)
             }
         };
+        let with_leases = args.with_leases;
         Ok(all
             .try_filter(move |entry| ready(with_leases || entry.lease.is_none()))
             .boxed_local())
     }
+}
+
+/// Reads the selected records of a file.
+fn entries_of_file(path: &Path, keys: Selection, input: &InputArgs) -> Result<Entries<'static>, CliError> {
+    let name = name_of(path);
+    let in_file = |error| CliError::Stopped {
+        error: Box::new(error),
+        hint: format!("in {name}"),
+    };
+    let prefix = keys.from.clone();
+    let mut lines = Lines::of(keys);
+    let (records, _) = Records::open(path, input, 1).map_err(in_file)?;
+    let is_export = records.is_json();
+    let (records, gap) = compare::of_file(records, &mut lines, |_| Ok(())).map_err(in_file)?;
+    // An export may lack a prefix, but the names in a file of settings usually have none at all.
+    if !is_export && lines.left_out() > 0 && records.bounds().is_none() {
+        return Err(CliError::Usage(format!(
+            "no key in {name} has the prefix `{prefix}`. To compare its keys with those under that prefix, run `concord diff \
+             now FILE --prefix PREFIX --to-prefix ''`"
+        )));
+    }
+    lines.note_expired();
+    if let Some(gap) = gap {
+        crate::output::note(&format!("{name} is incomplete: {gap}"));
+    }
+    Ok(records.sorted())
 }
 
 /// Prints the differences, and returns their number.

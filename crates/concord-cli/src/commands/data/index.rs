@@ -166,12 +166,13 @@ async fn lookup(db: &Concord, out: &mut Out, args: &LookupArgs) -> Result<(), Cl
     }
     let lookup = lookup_of(db, args, (args.text, args.text))?;
     let (mut listing, mut is_empty) = (Listing::new(args.keys_only, args.null), args.cursor.is_none());
-    options::pages(out, args.cursor.clone(), args.all, async |out, cursor| {
+    let is_whole = options::is_whole(args.all, args.limit, args.cursor.as_deref());
+    options::pages(out, args.cursor.clone(), is_whole, async |out, cursor| {
         let lookup = lookup.clone().given(args.read.at(cursor)?, Lookup::revision);
         let cursor = cursor.map(str::parse).transpose().map_err(Error::from)?;
         let page = lookup.given(cursor, Lookup::cursor).await?;
         let next = page.cursor.map(|cursor| cursor.to_string());
-        is_empty &= page.records.is_empty() && (next.is_none() || args.all);
+        is_empty &= page.records.is_empty() && (next.is_none() || is_whole);
         listing.page(out, &page.records, next, page.revision, page.now)
     })
     .await?;

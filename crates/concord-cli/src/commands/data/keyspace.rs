@@ -27,7 +27,8 @@ pub(crate) async fn scan(Session { db, out, .. }: &mut Session, args: &ScanArgs)
         .flag(args.reverse, Scan::descending)
         .flag(args.keys_only, Scan::keys_only);
     let mut listing = Listing::new(args.keys_only, args.null);
-    options::pages(out, args.cursor.clone(), args.all, async |out, cursor| {
+    let is_whole = options::is_whole(args.all, args.limit, args.cursor.as_deref());
+    options::pages(out, args.cursor.clone(), is_whole, async |out, cursor| {
         let scan = scan.clone().given(args.read.at(cursor)?, Scan::revision);
         let cursor = cursor.map(str::parse).transpose().map_err(Error::from)?;
         let page = scan.given(cursor, Scan::cursor).await?;

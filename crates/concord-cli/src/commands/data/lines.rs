@@ -149,7 +149,7 @@ impl Lines {
         let note = found.note.map(|note| (found.place, note));
         let note = note.or_else(|| self.missing_flags.note_on(&found));
         if let Some((start, note)) = note.filter(|(_, note)| !self.notes.contains(note)) {
-            crate::output::note(&format!("{start}, and perhaps later lines: {note}"));
+            records.report_ambiguity(start, note)?;
             self.notes.push(note);
         }
         let Some((record, deadline)) = record(&found).map_err(invalid)? else {

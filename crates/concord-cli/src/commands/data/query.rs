@@ -37,7 +37,11 @@ pub(crate) async fn query(Session { db, out, .. }: &mut Session, args: &QueryArg
         };
     }
     let mut listing = Listing::new(args.keys_only, args.null);
-    options::pages(out, args.cursor.clone(), args.all, async |out, cursor| {
+    let is_whole = match args.max_scanned {
+        Some(_) => args.all,
+        None => options::is_whole(args.all, args.limit, args.cursor.as_deref()),
+    };
+    options::pages(out, args.cursor.clone(), is_whole, async |out, cursor| {
         let query = query_of(db, args, cursor)?;
         let page = match if args.keys_only {
             query.keys()
@@ -47,7 +51,7 @@ pub(crate) async fn query(Session { db, out, .. }: &mut Session, args: &QueryArg
         .await
         {
             Ok(page) => page,
-            Err(error) => return go_on(out, error, args.all, cursor),
+            Err(error) => return go_on(out, error, is_whole, cursor),
         };
         match out.is_json() {
             true => out.body(&QueryAnswer::page(&page, args.keys_only, true))?,
@@ -74,7 +78,7 @@ async fn count(db: &Concord, out: &mut Out, args: &QueryArgs) -> Result<(), CliE
     out.answer(&answer, found.data.to_string())
 }
 
-/// A request that has scanned its maximum without finding a record fails with a cursor. Returns it for `--all`.
+/// A request that has scanned its maximum without finding a record fails with a cursor. Returns it if all pages are wanted.
 fn go_on(out: &mut Out, error: Error, all: bool, cursor: Option<&str>) -> Result<Option<String>, CliError> {
     match fact(&error, "stopped").and(fact(&error, "cursor")) {
         Some(next) if all && cursor != Some(next) => return Ok(Some(next.to_owned())),

@@ -1,41 +1,82 @@
-//! Warns if a command works on a prefix that its token may read only in part.
+//! Finds out whether a token may read all keys with a prefix, for the commands that treat an unseen key as absent.
 //!
-//! The warning follows from the rights alone. It does not depend on whether a hidden key exists.
+//! The answer follows from the rights alone. It does not depend on whether a hidden key exists.
 
 use concord_kv::access::{Permission, Permissions};
 use concord_kv::{Concord, Error, ErrorKind};
 
+use crate::error::{CliError, fact};
 use crate::escape::shown;
 use crate::output::note;
 
-/// Prints a note unless the token may read every key with this prefix. `effect` says what the command does with the others.
-pub(super) async fn warn_if_partial(db: &Concord, prefix: &str, effect: &str) {
-    let keys = match prefix {
-        "" => "every key".to_owned(),
-        _ => format!("every key with the prefix `{}`", shown(prefix)),
-    };
-    match reads_all(db, prefix).await {
-        Ok(true) => {}
-        Ok(false) => note(&format!("the token may not read {keys}: {effect}")),
-        Err(error) => note(&format!(
-            "cannot check whether the token may read {keys}: {error}"
-        )),
+/// The keys that a command works on.
+struct Scope {
+    prefix: String,
+    /// Whether the token may read all of them.
+    is_whole: bool,
+}
+
+impl Scope {
+    /// For the token of a tenant, no prefix means its namespace.
+    async fn of(db: &Concord, given: &str) -> Result<Self, Error> {
+        let caller = db.whoami().await?;
+        if caller.everywhere.covers(Permissions::of(&[Permission::Read])) {
+            return Ok(Self {
+                prefix: given.to_owned(),
+                is_whole: true,
+            });
+        }
+        let prefix = match caller.tenant {
+            Some(tenant) if given.is_empty() => format!("{tenant}:"),
+            Some(_) | None => given.to_owned(),
+        };
+        let is_whole = may_watch_all(db, &prefix).await?;
+        Ok(Self { prefix, is_whole })
+    }
+
+    fn gap(&self) -> String {
+        match self.prefix.as_str() {
+            "" => "the token may not read every key".to_owned(),
+            prefix => format!(
+                "the token may not read every key with the prefix `{}`",
+                shown(prefix)
+            ),
+        }
     }
 }
 
-/// All released servers refuse such a watch to a token that lacks a part of the prefix.
-async fn reads_all(db: &Concord, prefix: &str) -> Result<bool, Error> {
-    if db
-        .whoami()
-        .await?
-        .everywhere
-        .covers(Permissions::of(&[Permission::Read]))
-    {
-        return Ok(true);
+/// Returns the prefix that `export` or `diff` reads. Fails if the token may read only a part, unless `--partial` accepts that.
+pub(super) async fn readable(db: &Concord, given: &str, accepts_part: bool) -> Result<String, CliError> {
+    if accepts_part {
+        return Ok(given.to_owned());
     }
+    let scope = Scope::of(db, given).await?;
+    if !scope.is_whole {
+        let message = format!(
+            "{}: use a narrower prefix or another token, or leave out the hidden keys with --partial",
+            scope.gap()
+        );
+        return Err(CliError::request("forbidden", message));
+    }
+    Ok(scope.prefix)
+}
+
+/// Returns the prefix under which `--prune` deletes. It is that of an export, so that no key is deleted for being outside of it.
+pub(super) async fn prunable(db: &Concord, given: &str) -> Result<String, Error> {
+    let scope = Scope::of(db, given).await?;
+    if !scope.is_whole {
+        note(&format!("{}: --prune does not delete hidden keys", scope.gap()));
+    }
+    Ok(scope.prefix)
+}
+
+/// All released servers refuse such a watch to a token that lacks a part of the prefix.
+async fn may_watch_all(db: &Concord, prefix: &str) -> Result<bool, Error> {
     match db.watch().prefix(prefix).whole().await {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == ErrorKind::Forbidden => Ok(false),
+        // A node counts a watch only after it has authorized it, so a tenant without a free watch can still export.
+        Err(error) if fact(&error, "quota") == Some("watches of this tenant") => Ok(true),
         Err(error) => Err(error),
     }
 }

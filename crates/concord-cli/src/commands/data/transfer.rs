@@ -1,7 +1,9 @@
 //! `concord export` and `concord import`: any number of records as lines of JSON.
 //!
 //! An export reads one revision, page by page. An import writes batches. Each batch is written completely or
-//! not at all. If a batch fails, the earlier ones remain. The records of an import are items of the HTTP route for
+//! not at all. If a batch fails, the earlier ones remain, so a file is checked before the first one.
+//!
+//! The records of an import are items of the HTTP route for
 //! bulk writes, which reads and checks them.
 
 mod checks;
@@ -42,14 +44,12 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     }
     let path = args.file.as_deref().unwrap_or(Path::new("-"));
     let selection = Selection::new(args.prefix.as_deref(), args.to_prefix.as_deref());
-    if args.prune && selection.to.is_empty() && !args.all {
-        let message = "--prune would delete every key that the file does not have: give --prefix, or confirm with --all";
-        return Err(CliError::Usage(message.to_owned()));
-    }
+    checks::check_target(&selection.to, args)?;
     if args.dry_run {
         return plan::show(session, path, selection, args).await;
     }
-    checks::look_ahead(session, path, args).map_err(|error| stopped(error, "wrote 0 records".to_owned()))?;
+    let checked = checks::look_ahead(session, path, selection.clone(), args).await;
+    checked.map_err(|error| stopped(error, "wrote 0 records".to_owned()))?;
     let mut prune = match args.prune {
         true => Some(Prune::begin(&session.db, &selection.to).await?),
         false => None,
@@ -82,10 +82,7 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     }
     let deleted = match prune {
         Some(prune) => prune.finish(session, &line).await?,
-        None if args.if_absent => 0,
-        // Release 0.2 prints this line also in place of JSON, so programs may parse it.
-        None if session.out.is_json() => return session.out.line(format!("wrote {written} records")),
-        None => return session.out.line(line),
+        None => 0,
     };
     if args.prune {
         line += &format!(", deleted {}", counted(deleted, "key"));

@@ -24,7 +24,7 @@ pub(crate) async fn run(
 ) -> Result<(), CliError> {
     match command {
         QueueCommand::List { prefix, .. } => {
-            list(out, db.queues(prefix.as_deref().unwrap_or_default()).await?)
+            list(out, db.all_queues(prefix.as_deref().unwrap_or_default()).await?)
         }
         QueueCommand::Jobs { args, state, all } => {
             list_jobs(out, &db.queue(&args.queue), job_state(state)?, *all).await

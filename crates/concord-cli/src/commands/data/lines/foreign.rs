@@ -200,7 +200,8 @@ pub(super) fn form_of(sample: &[u8]) -> Option<String> {
              for `concord import --format object`"
         }
         Some([b'=', ..]) => {
-            "looks like a .env file or TOML: use `concord import --format env` or `--format toml`"
+            "looks like a .env file or TOML: use `concord import --format env` or `--format toml`, but neither for a \
+             .properties file of Java, whose values they would change"
         }
         Some([b',' | b';' | b'\t', ..]) => "looks like CSV: use `concord import --format csv`",
         _ => "is plain text: let the program that wrote it print JSON, as `etcdctl get -w json` does",

@@ -3,13 +3,14 @@
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
+use clap::ValueEnum as _;
 use concord_input::text::{self, TextReader};
 
 use super::cost::{self, Cost};
 use super::csv::{self, Table};
 use super::limits::{WHOLE_BYTES_MAX, check_memory};
 use super::split::{Found, Split};
-use super::{Text, env, invalid, nested, unreadable};
+use super::{Place, Text, env, invalid, nested, unreadable};
 use crate::args::{InputArgs, InputFormat};
 use crate::error::CliError;
 use crate::input::{self, Binary};
@@ -19,12 +20,22 @@ use crate::output::note;
 /// How much of a file is read to see whether it is JSON in spite of its name.
 const SAMPLE_BYTES: u64 = 1 << 10;
 
+const PROPERTIES: &str = "no format has the rules of a .properties file: convert it to JSON with Java for `--format object`, or \
+     store it whole with `concord put KEY --file FILE`";
+const PROPERTIES_NOTE: &str =
+    "Java may read this value differently, and no format has the rules of a .properties file";
+
 /// The records of an input.
 pub(crate) struct Records {
     reader: Reader,
     from_line: usize,
     /// Whether a record, or the end, was returned.
     has_begun: bool,
+    /// The format, unless `--format` has named it.
+    assumed: Option<InputFormat>,
+    /// Whether the name is that of a .properties file. The advice for other dialects would change its values.
+    is_properties: bool,
+    has_notes: bool,
 }
 
 enum Reader {
@@ -58,8 +69,17 @@ impl Records {
             }
             (None, None) => InputFormat::Json,
         };
+        let is_properties = path
+            .extension()
+            .is_some_and(|end| end.eq_ignore_ascii_case("properties"));
+        if is_properties && options.format.is_none() && !is_json(&head) {
+            let name = input::name_of(path);
+            return Err(invalid(format!("{name} is not read, because {PROPERTIES}")));
+        }
         let size = file.metadata().ok().filter(std::fs::Metadata::is_file);
-        let records = Self::of(io::Cursor::new(head).chain(file), format, options, from_line)?;
+        let mut records = Self::of(io::Cursor::new(head).chain(file), format, options, from_line)?;
+        records.assumed = options.format.is_none().then_some(format);
+        records.is_properties = is_properties;
         Ok((records, size.map(|facts| facts.len())))
     }
 
@@ -101,7 +121,41 @@ impl Records {
             reader,
             from_line,
             has_begun: false,
+            assumed: None,
+            is_properties: false,
+            has_notes: true,
         })
+    }
+
+    /// Prints no notes, for a first reading that only checks the input.
+    pub(crate) fn without_notes(mut self) -> Self {
+        self.has_notes = false;
+        self
+    }
+
+    /// Returns whether the records are JSON, as in every export.
+    pub(crate) const fn is_json(&self) -> bool {
+        matches!(self.reader, Reader::Json(_))
+    }
+
+    /// Reports the first record that another dialect reads in this different way. That is an error, unless `--format` has
+    /// chosen the dialect.
+    pub(super) fn report_ambiguity(&self, start: Place, difference: &str) -> Result<(), CliError> {
+        if let Some(format) = self.assumed.and_then(|format| format.to_possible_value()) {
+            return Err(invalid(format!(
+                "{start}: programs read this in different ways, so name the format. With `--format {}`, {difference}",
+                format.get_name()
+            )));
+        }
+        if self.has_notes {
+            let difference = if self.is_properties {
+                PROPERTIES_NOTE
+            } else {
+                difference
+            };
+            note(&format!("{start}, and perhaps later lines: {difference}"));
+        }
+        Ok(())
     }
 
     /// Returns the next record, or `None` at the end.
@@ -113,7 +167,7 @@ impl Records {
             Reader::Whole(rest, _) => rest.find(|found| found.place.line >= line),
         };
         // This is no error, because a script may import the new lines of a file that has not grown.
-        if is_first && found.is_none() && line > 1 {
+        if self.has_notes && is_first && found.is_none() && line > 1 {
             note(&format!(
                 "the input has no record in line {line} or later: check --from-line"
             ));

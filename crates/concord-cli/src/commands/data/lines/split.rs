@@ -145,7 +145,8 @@ impl Split {
             is_item: self.within != Within::Nothing,
         };
         let mut bytes = Vec::new();
-        if let End::Opens(page) = self.object(&mut bytes, 0)? {
+        let end = self.object(&mut bytes, 0)?;
+        if let End::Opens(page) = end {
             self.within = page;
             self.answer += 1;
             self.pages.begin(bytes);
@@ -154,6 +155,11 @@ impl Split {
         self.pages.add(&bytes);
         if !is_wanted {
             return Ok(None);
+        }
+        if matches!(end, End::Cut) && self.peek()?.is_none() {
+            return Err(invalid(format!(
+                "{place}: the record has no end, so the input is incomplete: if an export wrote it, run that again"
+            )));
         }
         self.has_begun = true;
         let text = text::checked(&bytes).map_err(|mut inside| {

@@ -71,7 +71,7 @@ fn what_is_wrong_is_said_with_its_line() {
             "\n\n{\"key\":\"a\",\"vlaue\":1}",
             "line 3: column 18: unknown field `vlaue`",
         ),
-        ("{\"key\":\"a\",", "line 1: column 11: EOF"),
+        ("{\"key\":\"a\",", "line 1: the record has no end"),
         ("[\"a\",1,5]", "line 1: must be an object"),
         (
             "{\"key\":\"a\",\"key_base64\":\"/w==\",\"value\":1}",

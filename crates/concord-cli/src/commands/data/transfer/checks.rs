@@ -1,14 +1,18 @@
 //! What an import and its dry run check of their input, and what they say about the records that they leave out.
 
+use std::io::{Seek as _, SeekFrom};
 use std::path::Path;
 
 use concord_core::plural::counted;
+use concord_http::json::PutRecord;
+use concord_kv::{Error, Key};
 
 use crate::args::ImportArgs;
 use crate::commands::data::key::check_size;
 use crate::commands::data::lines::{Lines, Records, Selection};
 use crate::error::CliError;
-use crate::input::is_standard;
+use crate::input::{self, is_standard};
+use crate::os;
 use crate::session::Session;
 
 /// Returns an empty batch that takes the records which the arguments select.
@@ -18,14 +22,60 @@ pub(super) fn lines(selection: Selection, args: &ImportArgs) -> Lines {
     lines
 }
 
-/// Rejects an incomplete file for `--prune` before the first write. A pipe can be read only once.
-pub(super) fn look_ahead(session: &mut Session, path: &Path, args: &ImportArgs) -> Result<(), CliError> {
-    if !args.prune || is_standard(path) || !path.is_file() {
+/// Rejects a prefix under which `--prune` would probably delete more than is meant.
+pub(super) fn check_target(prefix: &str, args: &ImportArgs) -> Result<(), CliError> {
+    if !args.prune {
         return Ok(());
     }
-    let (mut records, _) = Records::open(path, &args.read, 1)?;
-    while records.take()?.is_some() {}
-    check_whole(session, records.gap(), args)
+    if prefix.is_empty() && !args.all {
+        let message = "--prune would delete every key that the file does not have: give --prefix, or confirm with --all";
+        return Err(CliError::Usage(message.to_owned()));
+    }
+    if prefix.ends_with(char::is_alphanumeric) && !args.open_prefix {
+        return Err(CliError::Usage(format!(
+            "the prefix `{prefix}` ends in a letter or digit, so --prune would also delete keys such as `{prefix}-old/a`: end \
+             it with its separator, as in `{prefix}/`, or confirm with --open-prefix"
+        )));
+    }
+    Ok(())
+}
+
+pub(super) fn check_key(record: &PutRecord) -> Result<(), Error> {
+    Key::copy_of(&record.key).map(|_| ()).map_err(Error::from)
+}
+
+/// Checks all records of a file before the first write. A pipe can be read only once.
+pub(super) async fn look_ahead(
+    session: &mut Session,
+    path: &Path,
+    selection: Selection,
+    args: &ImportArgs,
+) -> Result<(), CliError> {
+    let failed = |error| CliError::io(input::name_of(path), error);
+    // Opening a named pipe would already disturb its writer.
+    if !is_standard(path) && !path.is_file() {
+        return Ok(());
+    }
+    let mut file = input::open(path).map_err(failed)?;
+    if !os::is_regular(&file).map_err(failed)? {
+        return Ok(());
+    }
+    // All handles of standard input have one position.
+    let start = file.stream_position().map_err(failed)?;
+    let (records, _) = Records::open(path, &args.read, args.from_line)?;
+    let mut records = records.without_notes();
+    let mut batch = lines(selection, args);
+    while batch.read(&mut records)? {
+        for record in batch.parsed() {
+            check_key(&record?).map_err(|error| batch.about(0, error))?;
+        }
+        batch.remove(batch.count());
+    }
+    file.seek(SeekFrom::Start(start)).map_err(failed)?;
+    if args.prune {
+        check_whole(session, records.gap(), args)?;
+    }
+    may_write(session, &mut batch, args).await.map(|_| ())
 }
 
 /// Rejects an input with a gap for `--prune`, and otherwise warns of it.

@@ -18,6 +18,7 @@ use concord_core::plural::counted;
 use concord_etcd::adopt::Converted;
 use concord_etcd::snapshot::{SnapshotError, SnapshotFile, SnapshotKey};
 use concord_kv::{Error, ErrorKind};
+use serde_json::json;
 
 use super::{Sender, revisions};
 use crate::args::ImportArgs;
@@ -39,7 +40,7 @@ pub(super) async fn import(session: &mut Session, path: &Path, args: &ImportArgs
         obstacle = revisions::import(session, &converted).await?;
         if obstacle.is_none() {
             let view = converted.view();
-            return report(session, "wrote", view.len() as u64, view.lease_count(), 0);
+            return report(session, args, view.len() as u64, view.lease_count(), 0);
         }
     }
     revisions::give_up(
@@ -61,7 +62,7 @@ pub(super) async fn import(session: &mut Session, path: &Path, args: &ImportArgs
             [] => leases.len(),
             _ => found.leases.len(),
         };
-        return report(session, "found", found.keys, count, found.invalid);
+        return report(session, args, found.keys, count, found.invalid);
     }
 
     let mut import = Import {
@@ -85,7 +86,7 @@ pub(super) async fn import(session: &mut Session, path: &Path, args: &ImportArgs
         ),
     })?;
     let (keys, leases) = (import.written, import.granted.len());
-    report(session, "wrote", keys, leases, found.invalid)
+    report(session, args, keys, leases, found.invalid)
 }
 
 /// Opens a snapshot, or makes one from a data directory. If `is_whole` is set, also converts all of it.
@@ -111,18 +112,23 @@ fn open(path: &Path, is_whole: bool, args: &ImportArgs) -> Result<(File, Option<
     }
 }
 
-fn report(session: &mut Session, done: &str, keys: u64, leases: usize, invalid: u64) -> Result<(), CliError> {
+fn report(
+    session: &mut Session,
+    args: &ImportArgs,
+    keys: u64,
+    leases: usize,
+    invalid: u64,
+) -> Result<(), CliError> {
     if invalid > 0 {
         session.out.hint(&format!(
             "left out {} that HTTP cannot write",
             counted(invalid, "key")
         ))?;
     }
-    session.out.line(match session.out.is_json() {
-        // Released programs print this line also in place of JSON, so programs may parse it.
-        true => format!("{done} {keys} keys and {leases} leases"),
-        false => format!("{done} {} and {}", counted(keys, "key"), counted(leases, "lease")),
-    })
+    let answer = json!({ "dry_run": args.dry_run, "keys": keys, "leases": leases, "skipped": invalid });
+    let verb = if args.dry_run { "found" } else { "wrote" };
+    let line = format!("{verb} {} and {}", counted(keys, "key"), counted(leases, "lease"));
+    session.out.answer(&answer, line)
 }
 
 /// What a snapshot has under a prefix.

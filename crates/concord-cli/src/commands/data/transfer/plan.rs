@@ -4,8 +4,6 @@ use std::path::Path;
 
 use concord_api::KeyBody;
 use concord_core::plural::counted;
-use concord_http::json::PutRecord;
-use concord_kv::{Error, Key};
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 
@@ -13,7 +11,7 @@ use super::{checks, prune};
 use crate::args::ImportArgs;
 use crate::commands::data::compare::{self, Pair, Pairs};
 use crate::commands::data::lines::{Records, Selection};
-use crate::commands::data::rights::warn_if_partial;
+use crate::commands::data::rights;
 use crate::error::CliError;
 use crate::escape::shown;
 use crate::output::records::bytes_text;
@@ -42,16 +40,16 @@ pub(super) async fn show(
     selection: Selection,
     args: &ImportArgs,
 ) -> Result<(), CliError> {
-    let prefix = selection.to.clone();
-    let check = |record: &PutRecord| Key::copy_of(&record.key).map(|_| ()).map_err(Error::from);
+    let mut prefix = selection.to.clone();
     let mut lines = checks::lines(selection, args);
     let (input, _) = Records::open(path, &args.read, args.from_line)?;
-    let (records, gap) = compare::of_file(input, &mut lines, check)?;
+    let (records, gap) = compare::of_file(input, &mut lines, checks::check_key)?;
     checks::check_whole(session, gap, args)?;
     checks::may_write(session, &mut lines, args).await?;
     checks::note_left_out(session, &lines)?;
     if args.prune {
         prune::check_has_records(&records)?;
+        prefix = rights::prunable(&session.db, &prefix).await?;
     }
     let Session { db, out, .. } = session;
     let scan = records.bounds().map(|(first, last)| match args.prune {
@@ -80,9 +78,6 @@ pub(super) async fn show(
             &Step { action, key },
             format!("{action} {}", shown(&bytes_text(&entry.key))),
         )?;
-    }
-    if args.prune {
-        warn_if_partial(db, &prefix, prune::KEEPS_HIDDEN).await;
     }
     let Counts {
         created,

@@ -12,12 +12,10 @@ use concord_kv::{Concord, Revision, Value};
 use super::stopped;
 use crate::commands::data::compare::{self, Entry, Pair, Pairs, Sorter};
 use crate::commands::data::lines::Selection;
-use crate::commands::data::rights::warn_if_partial;
+use crate::commands::data::rights;
 use crate::commands::options::once;
 use crate::error::CliError;
 use crate::session::Session;
-
-pub(super) const KEEPS_HIDDEN: &str = "--prune does not delete hidden keys";
 
 /// The keys that an import has seen.
 pub(super) struct Prune {
@@ -32,7 +30,7 @@ pub(super) fn is_surplus(entry: &Entry) -> bool {
     entry.lease.is_none() && entry.key.len() <= KEY_BYTES_MAX
 }
 
-/// Rejects an input without records, which is what a failed export leaves.
+/// Rejects an input without records, which is what an export leaves that is refused or killed at its start.
 pub(super) fn check_has_records(records: &Sorter) -> Result<(), CliError> {
     let message = "the input has no record to write, so --prune would delete all keys under the prefix: use \
                    `concord delete --prefix` for that";
@@ -42,9 +40,9 @@ pub(super) fn check_has_records(records: &Sorter) -> Result<(), CliError> {
 
 impl Prune {
     pub(super) async fn begin(db: &Concord, prefix: &str) -> Result<Self, CliError> {
-        let began = db.scan().prefix(prefix).keys_only().limit(1).await?.revision;
-        warn_if_partial(db, prefix, KEEPS_HIDDEN).await;
-        let (prefix, kept) = (prefix.to_owned(), Sorter::default());
+        let prefix = rights::prunable(db, prefix).await?;
+        let began = db.scan().prefix(&prefix).keys_only().limit(1).await?.revision;
+        let kept = Sorter::default();
         Ok(Self { prefix, began, kept })
     }
 

@@ -1,9 +1,9 @@
 //! Makes text of one cell. Programs agree on the quotes of CSV, but write a table with tabs in three ways.
 
-const QUOTES_NOTE: &str = "the quotes around a cell are removed: if they belong to the value, use `concord import --format \
-     tsv-plain` for SQLite, or `tsv-escaped` for PostgreSQL, MySQL and jq; `tsv-quoted` removes them without this note";
+const QUOTES_NOTE: &str = "the quotes around a cell are removed: if they belong to the value, use `--format \
+     tsv-plain` for SQLite, or `tsv-escaped` for PostgreSQL, MySQL and jq; `tsv-quoted` removes them too";
 const BACKSLASH_NOTE: &str = "a backslash is stored as it is: if it starts an escape of PostgreSQL, MySQL or jq, use \
-     `concord import --format tsv-escaped`; `tsv-quoted` keeps it without this note";
+     `--format tsv-escaped`; `tsv-quoted` keeps it too";
 const NULL_NOTE: &str = "`\\N` stands for NULL, and is read as an empty cell";
 
 /// How a table is written.

@@ -14,12 +14,12 @@ const TEXT_FOLLOWS: &str = "text follows the closing quote: write a quote in a v
      `concord import --format env-shell` reads the quoting of a shell, and `--format env-python` that of python-dotenv";
 const VARIABLE: &str = "`$` starts something other than a name that an earlier line sets: write its value, or keep the \
      text with single quotes or `concord import --keep-variables`";
-const SHELL_NOTE: &str = "a backslash outside of quotes is stored as it is: if a shell wrote the file, use `concord import \
-     --format env-shell`";
+const SHELL_NOTE: &str = "a backslash outside of quotes is stored as it is: if a shell wrote the file, use \
+     `--format env-shell`";
 const PYTHON_NOTE: &str = "`\\\\` in single quotes is stored as two backslashes: if python-dotenv wrote the file, use \
-     `concord import --format env-python`";
+     `--format env-python`";
 const ESCAPE_NOTE: &str = "one `$` or backslash before `${` keeps the variable as text: if it belongs before the value \
-     of the variable, use `concord import --format env-python`";
+     of the variable, use `--format env-python`";
 
 /// Whose rules for quotes and backslashes apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
