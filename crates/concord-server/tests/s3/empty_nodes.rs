@@ -50,7 +50,7 @@ impl Location {
 
     /// Returns the same for one of the nodes at these addresses.
     fn config_of(&self, content: Content, seeds: &[String], number: usize) -> Config {
-        let peers = PeerConfig::new(seeds[number].as_str(), Secret::new("a secret of this test"));
+        let peers = PeerConfig::new(seeds.get(number).unwrap(), Secret::new("a secret of this test"));
         let mut config = self.config(content).peers(peers.seeds(seeds.to_vec()));
         config.node_id = Some(NodeId::new(number as u64 + 1));
         config
