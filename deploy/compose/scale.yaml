@@ -35,7 +35,8 @@ services:
       CONCORD_CLUSTER_VOTERS: 3
       # The nodes of another project cannot join, even on the same network and with the same secret.
       CONCORD_CLUSTER_NAME: ${COMPOSE_PROJECT_NAME}
-      CONCORD_CLUSTER_ALLOW_NEW: ${CONCORD_CLUSTER_ALLOW_NEW:-true}
+      # Only if it is set: `true` would allow an empty cluster also beside backups.
+      CONCORD_CLUSTER_ALLOW_NEW:
       CONCORD_PEERS_LISTEN: 0.0.0.0:4100
       # The name of the service has the addresses of all its containers.
       CONCORD_PEERS_SEEDS: node:4100

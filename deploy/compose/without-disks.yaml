@@ -38,7 +38,8 @@ services:
       # This directory ends with its container.
       CONCORD_DATA_DIR: /var/tmp/concord
       CONCORD_CLUSTER_FROM_ARCHIVE: "true"
-      CONCORD_CLUSTER_ALLOW_NEW: ${CONCORD_CLUSTER_ALLOW_NEW:-true}
+      # Only if it is set: `true` would allow an empty cluster also beside backups.
+      CONCORD_CLUSTER_ALLOW_NEW:
       CONCORD_BACKUP_S3_URL: ${CONCORD_BACKUP_S3_URL:?set it to s3://BUCKET/PREFIX}
       CONCORD_BACKUP_S3_ACCESS_KEY_ID: ${CONCORD_BACKUP_S3_ACCESS_KEY_ID:?set it to the id of an access key}
       CONCORD_BACKUP_S3_SECRET_ACCESS_KEY: ${CONCORD_BACKUP_S3_SECRET_ACCESS_KEY:?set it to the secret of that key}

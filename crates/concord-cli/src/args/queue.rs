@@ -101,7 +101,7 @@ pub(crate) struct AddJobArgs {
     /// Make the job due after this time, for example 10m.
     #[arg(long, value_parser = any_duration, value_name = "TIME")]
     pub(crate) after: Option<std::time::Duration>,
-    /// Replace a waiting job with this id.
+    /// Replace any job with this id. A running one is cancelled.
     #[arg(long, requires = "id")]
     pub(crate) replace: bool,
     #[command(flatten)]
