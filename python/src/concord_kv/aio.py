@@ -44,6 +44,7 @@ from ._operations import (
     watches,
 )
 from ._operations import keys as key_operations
+from ._operations.awaits import must_be_awaited
 from ._operations.claimer import Rules
 from ._operations.claims import Claim
 from ._operations.levels import Consistency
@@ -388,6 +389,7 @@ class Transaction(BaseTransaction):
         """
         return await self._attempt.scan(prefix, limit)
 
+    @must_be_awaited
     async def enqueue(
         self,
         queue: Queue[V],
@@ -402,6 +404,7 @@ class Transaction(BaseTransaction):
         job = queues.job_fields(value, after, at, id, replace)
         return await self._attempt.jobs().enqueue(self._name_of(queue), job)
 
+    @must_be_awaited
     async def submit(
         self,
         queue: Queue[V],
@@ -416,6 +419,7 @@ class Transaction(BaseTransaction):
         job = queues.job_fields(value, after, at, id, replace)
         return await self._attempt.jobs().submit(self._attempt, self._name_of(queue), job)
 
+    @must_be_awaited
     async def cancel(self, queue: Queue[Any], id: str) -> bool:
         """Deletes a job in any state with the commit, and returns whether it exists."""
         return await self._attempt.jobs().cancel(self._attempt, self._name_of(queue), id)
@@ -610,8 +614,8 @@ class Queue(BaseQueue, Generic[V]):
         Args:
             after: The delay until the job is due. A negative one counts as 0.
             at: The time at which it is due, instead of `after`. A `datetime` needs a time zone.
-            id: Its id, of 1 to 255 bytes. While a waiting, running or dead job has this id, the new one is dropped.
-            replace: Whether it replaces a waiting job with this `id`. A running or dead job stays.
+            id: Its id, of 1 to 255 bytes. It replaces a dead job, and is dropped beside a waiting or running one.
+            replace: Whether it replaces any job with this `id`. A running one is cancelled, and ends first.
         """
         return await queues.enqueue(self._client, self.name, queues.job_fields(value, after, at, id, replace))
 
@@ -629,8 +633,8 @@ class Queue(BaseQueue, Generic[V]):
         Args:
             after: The delay until the job is due. A negative one counts as 0.
             at: The time at which it is due, instead of `after`. A `datetime` needs a time zone.
-            id: Its id, of 1 to 255 bytes. While a waiting, running or dead job has this id, the new one is dropped.
-            replace: Whether it replaces a waiting job with this `id`. A running or dead job stays.
+            id: Its id, of 1 to 255 bytes. It replaces a dead job, and is dropped beside a waiting or running one.
+            replace: Whether it replaces any job with this `id`. A running one is cancelled, and ends first.
         """
         return await queues.submit(self._client, self.name, queues.job_fields(value, after, at, id, replace))
 
@@ -649,7 +653,7 @@ class Queue(BaseQueue, Generic[V]):
             after: The delay until all of them are due.
             at: The time at which they are due, instead of `after`.
             ids: One id for each value. The limit is then 1,999 jobs, and lower with `replace`.
-            replace: Whether each replaces a waiting job with its id.
+            replace: Whether each replaces any job with its id.
         """
         return await queues.enqueue_many(self._client, self.name, values, after, at, ids, replace)
 
@@ -770,6 +774,7 @@ class Job(BaseJob[V]):
     @overload
     async def complete(self, function: Callable[[Transaction], Awaitable[T]]) -> T: ...
 
+    @must_be_awaited
     async def complete(self, function: Callable[[Transaction], object] | None = None) -> Any:
         """Completes the job now. It waits through an outage until the time limit, and can raise `Lost`.
 

@@ -11,6 +11,7 @@ from .._results import Record, Records
 from .._transport.messages import Request
 from .._values import Fields, document, text
 from . import keys
+from .awaits import Calls
 from .conflicts import Conflict, until_committed
 from .job_steps import JobName, JobSteps
 from .writes import Writes
@@ -37,6 +38,7 @@ class Attempt:
 
     def __init__(self, client: Client, completed: JobName | None) -> None:
         self.client = client
+        self.calls = Calls()
         self._revision: int | None = None
         self._reads: dict[str, Fields | None] = {}
         self._ranges: list[Fields] = []
@@ -56,12 +58,6 @@ class Attempt:
 
     async def has(self, key: str) -> bool:
         return await self._read(key) is not None
-
-    async def peek(self, prefix: str) -> Records:
-        return await self._read_range(prefix, None)
-
-    def mark_stale(self) -> None:
-        self._is_stale = True
 
     async def get(self, key: str, default: object) -> Any:
         self._check_running()
@@ -89,6 +85,7 @@ class Attempt:
         pid = os.getpid()
         try:
             result = await self.client.driver.call(lambda: function(self))
+            self.calls.check()
         except Exception:
             if not self._is_stale:
                 raise
@@ -127,7 +124,7 @@ class Attempt:
         try:
             return await read
         except Compacted:
-            self.mark_stale()
+            self._is_stale = True
             raise
 
     def _adopt(self, revision: int) -> bool:
