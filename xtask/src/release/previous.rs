@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::{Failure, shell};
 
-/// The commit of the last release, 0.10.0.
-const COMMIT: &str = "ed1a4fcac01bfcfa34246e45a9be01d87e944608";
+/// The commit of the last release, 0.11.0.
+const COMMIT: &str = "83bdc5d9fe17bda895a45698f033f36c02b3b62e";
 
 fn directory() -> PathBuf {
     shell::target().join("previous")
