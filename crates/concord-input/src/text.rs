@@ -132,10 +132,19 @@ pub fn checked(bytes: &[u8]) -> Result<&str, NotText> {
 ///
 /// Those of the file, or [`io::ErrorKind::FileTooLarge`] above [`FILE_BYTES_MAX`].
 pub fn read_bytes(file: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
+    read_bytes_upto(file, FILE_BYTES_MAX)
+}
+
+/// Reads all bytes of a file that may have `bytes_max` bytes, a whole number of MiB.
+///
+/// # Errors
+///
+/// Those of the file, or [`io::ErrorKind::FileTooLarge`] above the limit.
+pub fn read_bytes_upto(file: impl Read, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     // One byte more distinguishes a file of exactly this size from a larger one.
-    if file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-        let reason = "file has more than 1 MiB";
+    if file.take(bytes_max + 1).read_to_end(&mut bytes)? as u64 > bytes_max {
+        let reason = format!("file has more than {} MiB", bytes_max >> 20);
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
     Ok(bytes)

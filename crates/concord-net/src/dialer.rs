@@ -18,7 +18,7 @@ use crate::peer_stream::{PeerStream, ProvenNode};
 use crate::pipe::{PipeEnd, Wire};
 use crate::proof::ClusterSecret;
 use crate::stats::{Counters, RefusalReason, add};
-use concord_tls::{Tls, TlsFailure};
+use concord_tls::{PeerChain, Tls, TlsFailure};
 
 /// Returns the current identity of this node. Called at each dial, at each call, and for each gossip packet.
 pub type IdentitySource = Arc<dyn Fn() -> PeerIdentity + Send + Sync>;
@@ -126,6 +126,7 @@ impl Dialer {
                     counters: Arc::clone(&self.counters),
                     cancel: self.cancel.clone(),
                     secret,
+                    chain: proven.chain,
                     origin: self.created,
                 };
                 Ok(Dialled { own, wire })
@@ -139,11 +140,12 @@ impl Dialer {
         let Some(tls) = &self.tls else {
             return Ok((PeerStream::Plain(stream), ProvenNode::default()));
         };
-        let (stream, certificate) = tls.connect(stream, self.config.handshake_timeout).await?;
-        if let Some(facts) = certificate.as_ref().filter(|_| tls.rules().check_host) {
+        let (stream, facts) = tls.connect(stream, self.config.handshake_timeout).await?;
+        if let Some(facts) = facts.as_ref().filter(|_| tls.rules().check_host) {
             crate::hosts::check_host(facts, address)?;
         }
-        Ok((PeerStream::Tls(Box::new(stream)), ProvenNode(certificate)))
+        let chain = PeerChain::of_listener(tls, &stream)?;
+        Ok((PeerStream::Tls(Box::new(stream)), ProvenNode { facts, chain }))
     }
 
     /// Converts an error of the handshake. A refusal is an answer that does not change by itself. All other errors

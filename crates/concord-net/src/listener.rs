@@ -25,7 +25,7 @@ use crate::registry::{Admission, Proven, Registry, Unproven};
 use crate::stats::{Counters, NetStats, OpenGuard, RefusalReason, add};
 use crate::work::Work;
 use crate::{serving, stream};
-use concord_tls::{Tls, TlsFailure};
+use concord_tls::{PeerChain, Tls, TlsFailure};
 
 /// The error of a listener that cannot start. No port is then open.
 #[derive(Debug, thiserror::Error)]
@@ -277,7 +277,8 @@ impl Reception {
                 let (peers, limit) = (self.inbound.peer_addresses(), self.config.handshake_timeout);
                 crate::hosts::check_source(&self.resolver, facts, remote.ip(), &peers, limit).await?;
             }
-            Ok::<_, TlsFailure>((stream, facts))
+            let chain = PeerChain::of_dialer(&tls, &stream)?;
+            Ok::<_, TlsFailure>((stream, ProvenNode { facts, chain }))
         };
         let accepted = tokio::select! {
             biased; // an order to stop, or to make room, goes before progress
@@ -286,10 +287,10 @@ impl Reception {
             accepted = handshake => accepted,
         };
         match accepted {
-            Ok((stream, facts)) => {
+            Ok((stream, proven)) => {
                 let connection = Connection {
                     stream,
-                    proven: ProvenNode(facts),
+                    proven,
                     remote,
                     place: bare.place,
                     open: bare.open,
@@ -338,7 +339,7 @@ impl Reception {
         let peer = hello.identity.node_id;
         tracing::debug!(%remote, %peer, lane = ?hello.lane, mode = ?hello.mode, version = admitted.version, "admitted a peer connection");
         let inbound = Arc::clone(&self.inbound);
-        let connection = self.attend_admitted(stream, admitted, remote, open);
+        let connection = self.attend_admitted(stream, admitted, proven.chain, remote, open);
         inbound.host(hello.lane, Box::pin(connection)).await;
     }
 
@@ -347,6 +348,7 @@ impl Reception {
         self: Arc<Self>,
         stream: S,
         admitted: Admitted<Proven>,
+        chain: Option<Arc<PeerChain>>,
         remote: SocketAddr,
         open: OpenGuard,
     ) where
@@ -355,7 +357,7 @@ impl Reception {
         let hello = admitted.hello;
         let peer = hello.identity.node_id;
         let work = Work::new(&self.cancel);
-        let end = self.serve(stream, &admitted, &work).await;
+        let end = self.serve(stream, &admitted, chain, &work).await;
         drop(open);
         match end.reason() {
             Some(reason) => {
@@ -402,7 +404,7 @@ impl Reception {
     }
 
     /// Carries frames until the connection ends. The engine's tasks run in `work`.
-    async fn serve<S>(&self, stream: S, admitted: &Admitted<Proven>, work: &Work) -> PipeEnd
+    async fn serve<S>(&self, stream: S, admitted: &Admitted<Proven>, chain: Option<Arc<PeerChain>>, work: &Work) -> PipeEnd
     where
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
@@ -415,6 +417,7 @@ impl Reception {
             counters: Arc::clone(&self.counters),
             cancel: self.cancel.clone(),
             secret: admitted.secret.clone(),
+            chain,
             origin: self.created,
         };
         match hello.mode {

@@ -2,22 +2,27 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use concord_raft::ports::PeerIdentity;
-use concord_tls::CertificateFacts;
+use concord_tls::{CertificateFacts, PeerChain};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// The node that the certificate of a connection names. `None` without TLS.
+/// What the certificate of a connection proves. Empty without TLS.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ProvenNode(pub(crate) Option<CertificateFacts>);
+pub(crate) struct ProvenNode {
+    pub(crate) facts: Option<CertificateFacts>,
+    /// `None` also if this node has no revocation lists.
+    pub(crate) chain: Option<Arc<PeerChain>>,
+}
 
 impl ProvenNode {
     /// Checks that the peer is the node that its certificate names (D-SEC-13). Without TLS, the peer's claim is
     /// accepted.
     pub(crate) fn check(&self, claimed: &PeerIdentity) -> Result<(), String> {
-        let Some(facts) = &self.0 else { return Ok(()) };
+        let Some(facts) = &self.facts else { return Ok(()) };
         // The TLS handshake has rejected a certificate without a node, unless the rules allow it.
         if let Some(named) = facts.node_id.filter(|named| *named != claimed.node_id) {
             return Err(format!(

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use concord_tls::is_peers_end;
+use concord_tls::{PeerChain, is_peers_end};
 
 use crate::config::NetConfig;
 use crate::frame::{Frame, FrameDecoder, FrameError, FrameHeader, FrameKind, HEADER_BYTES, Room};
@@ -44,6 +44,8 @@ pub(crate) enum PipeEnd {
     Silent(Duration),
     #[error("the peer accepted no data for {} ms", .0.as_millis())]
     Stalled(Duration),
+    #[error("the peer's certificate or its authority is in the revocation list")]
+    Revoked,
     #[error("the message to send is {size_bytes} bytes, limit is {limit_bytes}")]
     OwnTooLarge { size_bytes: usize, limit_bytes: usize },
 }
@@ -54,6 +56,7 @@ impl PipeEnd {
         match self {
             Self::Frame(_) | Self::Protocol(_) => Some(RefusalReason::Protocol),
             Self::Silent(_) | Self::Stalled(_) => Some(RefusalReason::Silent),
+            Self::Revoked => Some(RefusalReason::Tls),
             Self::Closed(_) | Self::PeerClosed | Self::Io(_) | Self::OwnTooLarge { .. } => None,
         }
     }
@@ -266,6 +269,7 @@ pub(crate) struct Patience {
     pub(crate) dead_after: Duration,
     pub(crate) stall: Duration,
     secret: ClusterSecret,
+    chain: Option<Arc<PeerChain>>,
     /// See [`Wire::origin`].
     pub(crate) origin: Instant,
 }
@@ -313,6 +317,9 @@ pub(crate) async fn watch(
         if patience.secret.is_withdrawn() {
             return PipeEnd::Closed("its cluster secret is no longer accepted");
         }
+        if patience.chain.as_deref().is_some_and(PeerChain::is_revoked) {
+            return PipeEnd::Revoked;
+        }
         if let Some(why) = each_tick(tick) {
             return PipeEnd::Closed(why);
         }
@@ -342,6 +349,8 @@ pub(crate) struct Wire<S> {
     pub(crate) cancel: CancellationToken,
     /// The secret that both ends have proven.
     pub(crate) secret: ClusterSecret,
+    /// The peer's certificates, if this node has revocation lists.
+    pub(crate) chain: Option<Arc<PeerChain>>,
     /// The time from which the ticks of the watch count. All connections of a transport or listener have the same one,
     /// so an idle node wakes once for all of them.
     pub(crate) origin: Instant,
@@ -354,6 +363,7 @@ impl<S> Wire<S> {
             dead_after: self.config.dead_after,
             stall,
             secret: self.secret.clone(),
+            chain: self.chain.clone(),
             origin: self.origin,
         }
     }

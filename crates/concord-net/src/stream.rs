@@ -248,6 +248,7 @@ mod tests {
             counters: Arc::default(),
             cancel: CancellationToken::new(),
             secret: crate::testing::secret(1),
+            chain: None,
             origin: began,
         };
         let (duplex, ends) = stream_ends();

@@ -15,6 +15,9 @@ pub const LOG_WINDOW_MAX: Duration = Duration::from_secs(3_600);
 /// The largest file of certificates or a key.
 pub const PEM_BYTES_MAX: u64 = concord_input::limits::FILE_BYTES_MAX;
 
+/// The largest file of revocation lists.
+pub(crate) const REVOCATIONS_BYTES_MAX: u64 = 16 << 20;
+
 /// The number of days before the expiry of a certificate from which Concord warns, within the last third of its life.
 pub const CERTIFICATE_WARNING_DAYS: i64 = 30;
 

@@ -11,11 +11,12 @@
 //! configured, each client needs a certificate, and no connection falls back to a weaker mode (D-SEC-10).
 //!
 //! A reload affects later connections. [`Tls::until_refused`] tells a listener when to close the connection of a client
-//! whose certificate is no longer accepted.
+//! whose certificate is no longer accepted, and [`PeerChain`] when that of a peer is revoked.
 
 mod authority;
 mod certificate;
 mod files;
+mod peer_chain;
 mod policy;
 mod reasons;
 mod renewal;
@@ -41,6 +42,7 @@ pub use self::authority::{Authority, NamePart};
 pub use self::certificate::{CLUSTER_URI, CertificateFacts, NODE_URI, UnfitCertificate};
 use self::files::PemFile;
 pub use self::files::TlsError;
+pub use self::peer_chain::PeerChain;
 use self::policy::{Identity, Origin, SYSTEM};
 pub use self::rules::TlsRules;
 pub use self::stream::{
@@ -114,8 +116,8 @@ struct Loaded {
     server: Arc<ServerConfig>,
     /// The configuration for connections to peers. `None` for clients.
     client: Option<Arc<ClientConfig>>,
-    /// The check of the certificates of clients. `None` for peers, and if clients need none.
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    /// The check of the other side's certificate.
+    verifier: Arc<Verifier>,
     facts: CertificateFacts,
     outgoing: Option<CertificateFacts>,
     rejection: Option<String>,
@@ -137,6 +139,8 @@ pub struct TlsStatus {
     pub ca: Option<CertificateFacts>,
     /// Why the current content of the files is not in use. `None`: it is in use.
     pub problem: Option<String>,
+    /// Whether the revocation lists have revoked all authorities, so that every certificate is refused.
+    pub has_revoked_all_authorities: bool,
 }
 
 /// The result of a reload.
@@ -265,6 +269,7 @@ impl Tls {
             rejection: loaded.rejection.clone(),
             ca: loaded.ca.clone(),
             problem: self.problem.lock().clone(),
+            has_revoked_all_authorities: loaded.verifier.has_revoked_all_authorities(),
         }
     }
 
@@ -298,6 +303,10 @@ impl TlsStatus {
         let mut warnings = Vec::new();
         if let Some(problem) = &self.problem {
             warnings.push(format!("new certificates are not used: {problem}"));
+        }
+        if self.has_revoked_all_authorities {
+            let warning = "all certificate authorities are revoked, so every certificate is refused: add one to the CA file";
+            warnings.push(warning.to_owned());
         }
         let authority = self.ca.iter().map(|facts| ("certificate authority", facts));
         let outgoing = self
@@ -347,7 +356,8 @@ fn load(
         (None, None) => None,
     };
     let ca = settings.ca.as_deref().map(PemFile::read).transpose()?;
-    let revocations = rules.revocations.as_deref().map(PemFile::read).transpose()?;
+    let revocations = rules.revocations.as_deref().map(PemFile::read_revocations);
+    let revocations = revocations.transpose()?;
     let files = outgoing
         .iter()
         .chain([&own])
@@ -365,7 +375,7 @@ fn load(
         rules.check_without_authority(purpose, &settings.certificate)?;
     }
     let verifier = Arc::new(Verifier::new(purpose, ca.as_ref(), revocations.as_ref(), rules)?);
-    let (mut client, mut clients, mut outgoing_facts) = (None, None, None);
+    let (mut client, mut outgoing_facts) = (None, None);
     let rejection;
     let server = match purpose {
         TlsPurpose::Peers => {
@@ -374,7 +384,7 @@ fn load(
             let as_client = shown.rejection(Side::Client, pair.certificate.path(), &verifier)?;
             rejection = as_client.or(identity.rejection(Side::Server, own.certificate.path(), &verifier)?);
             let server = policy::peer_server(&identity, Arc::clone(&verifier), own.origin())?;
-            client = Some(Arc::new(policy::peer_client(&shown, verifier, pair.origin())?));
+            client = Some(Arc::new(policy::peer_client(&shown, Arc::clone(&verifier), pair.origin())?));
             outgoing_facts = outgoing.is_some().then_some(shown.facts);
             server
         }
@@ -385,7 +395,7 @@ fn load(
                 .ok()
                 .flatten();
             rejection = own_rejection.filter(|reason| reason.ends_with(reasons::UNSUPPORTED_ALGORITHM));
-            clients = ca.is_some().then_some(verifier as Arc<dyn ClientCertVerifier>);
+            let clients = ca.is_some().then(|| Arc::clone(&verifier) as Arc<dyn ClientCertVerifier>);
             policy::client_server(&identity, clients.as_ref(), alpn, rules, own.origin())?
         }
     };
@@ -394,7 +404,7 @@ fn load(
         trust: ca.iter().chain(&revocations).map(PemFile::digest).collect(),
         server: Arc::new(server),
         client,
-        clients,
+        verifier,
         facts: identity.facts,
         outgoing: outgoing_facts,
         rejection,

@@ -19,6 +19,7 @@ pub(crate) const TLS_SETTINGS: TlsNames = TlsNames {
     certificate: "http.tls.certificate",
     key: "http.tls.key",
     ca: "http.tls.client_ca",
+    revocations: "http.tls.revocations",
 };
 
 /// The protocols that the node offers in the TLS handshake, the preferred one first.
@@ -66,7 +67,7 @@ impl ClientCertificate {
 pub(crate) struct Secured {
     pub(crate) stream: TlsServerStream<BufReader<Box<dyn Stream>>>,
     pub(crate) client: Option<ClientCertificate>,
-    /// Completes when the certificate of the client has expired, or its authority was removed.
+    /// Completes when the certificate of the client has expired or is revoked, or its authority was removed.
     pub(crate) refused: BoxFuture<'static, ()>,
 }
 

@@ -10,6 +10,9 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
+/// The serial number of each intermediate authority.
+pub(crate) const INTERMEDIATE: u64 = 2;
+
 /// An authority, and a directory for the certificates that it signs.
 pub(crate) struct Authority {
     pub(crate) directory: TempDir,
@@ -26,6 +29,8 @@ pub(crate) struct Holder {
     pub(crate) expired: bool,
     /// The only host. `None`: those of this machine.
     pub(crate) host: Option<&'static str>,
+    /// `None`: a random one.
+    pub(crate) serial: Option<u64>,
 }
 
 impl Holder {
@@ -39,14 +44,30 @@ impl Holder {
 
 impl Authority {
     pub(crate) fn new() -> Self {
+        Self::below(None)
+    }
+
+    /// Returns an intermediate authority with the serial number [`INTERMEDIATE`]. Its `ca.pem` has both authorities.
+    pub(crate) fn intermediate(&self) -> Self {
+        Self::below(Some(self))
+    }
+
+    fn below(root: Option<&Self>) -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params
             .distinguished_name
             .push(rcgen::DnType::CommonName, "authority of a test");
         let key = KeyPair::generate().unwrap();
-        let certificate = params.self_signed(&key).unwrap().pem();
+        let certificate = match root {
+            Some(root) => {
+                params.distinguished_name.push(rcgen::DnType::CommonName, "intermediate");
+                params.serial_number = Some(INTERMEDIATE.into());
+                params.signed_by(&key, &root.issuer).unwrap().pem() + &root.certificate
+            }
+            None => params.self_signed(&key).unwrap().pem(),
+        };
         let directory = TempDir::new().unwrap();
         std::fs::write(directory.path().join("ca.pem"), &certificate).unwrap();
         Self {
@@ -77,6 +98,7 @@ impl Authority {
         if let Some(name) = holder.common_name {
             params.distinguished_name.push(rcgen::DnType::CommonName, name);
         }
+        params.serial_number = holder.serial.map(Into::into);
         if holder.expired {
             params.not_after = date_time_ymd(2020, 1, 1);
         }
@@ -96,6 +118,27 @@ impl Authority {
         std::fs::write(&settings.certificate, certificate).unwrap();
         write_key(&settings.key, &key, 0o600);
         settings
+    }
+
+    /// Replaces a file with a list that revokes these serial numbers.
+    pub(crate) fn revoke(&self, serials: &[u64], file: &Path) {
+        let revoked = |serial: &u64| rcgen::RevokedCertParams {
+            serial_number: (*serial).into(),
+            revocation_time: date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let list = rcgen::CertificateRevocationListParams {
+            this_update: date_time_ymd(2020, 1, 1),
+            next_update: date_time_ymd(2021, 1, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: serials.iter().map(revoked).collect(),
+            key_identifier_method: rcgen::KeyIdMethod::Sha256,
+        };
+        let next = file.with_extension("next");
+        std::fs::write(&next, list.signed_by(&self.issuer).unwrap().der()).unwrap();
+        std::fs::rename(next, file).unwrap();
     }
 
     /// Returns the TLS configuration of a node.

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::rustls;
 
-use crate::certificates::{Authority, Holder};
+use crate::certificates::{Authority, Holder, INTERMEDIATE};
 use crate::support::{self, Node, PATIENCE, config, identity, secret, wait_until};
 
 fn transport(id: u64, tls: Arc<Tls>) -> TcpTransport {
@@ -353,6 +353,48 @@ async fn reload_changes_new_connections_and_keeps_those_that_are_open() {
     ask(&early, &node).await.unwrap();
     assert_eq!(early.stats().established, 1, "on the same connection");
     assert!(ask(&transport(1, new.peer(1)), &node).await.is_ok());
+}
+
+/// Returns the TLS configuration of a node whose serial number is 100 more than its id.
+fn peer_with_list(authority: &Authority, id: u64, list: Option<&std::path::Path>) -> Arc<Tls> {
+    let holder = Holder {
+        serial: Some(100 + id),
+        ..Holder::node(id)
+    };
+    let mut rules = TlsRules::STANDARD;
+    rules.revocations = list.map(Into::into);
+    let settings = authority.write(&format!("node-{id}"), &holder);
+    Arc::new(Tls::open_with(TlsPurpose::Peers, settings, rules).unwrap())
+}
+
+/// Only one end has the list, because a revoked node does not help.
+#[tokio::test]
+async fn each_end_closes_the_calls_and_streams_of_a_revoked_peer() {
+    let root = Authority::new();
+    let authority = root.intermediate();
+    let list = root.path("list.der");
+    for (strict, issuer, serial) in [
+        (1, &authority, 102),
+        (2, &authority, 101),
+        (1, &root, INTERMEDIATE),
+        (2, &root, INTERMEDIATE),
+    ] {
+        root.revoke(&[], &list);
+        let [one, two] = [1, 2].map(|id| peer_with_list(&authority, id, (id == strict).then_some(&list)));
+        let node = Node::start_secured(2, Arc::clone(&two)).await;
+        let dialer = transport(1, Arc::clone(&one));
+        ask(&dialer, &node).await.unwrap();
+        let mut stream = dialer.open(&node.peer(), Lane::Snapshot).await.unwrap();
+
+        issuer.revoke(&[serial], &list);
+        one.reload().unwrap();
+        two.reload().unwrap();
+        let refused = || dialer.stats().refused(RefusalReason::Tls) + node.serving.stats().refused(RefusalReason::Tls);
+        wait_until(|| refused() == 2 && dialer.stats().open == 0).await;
+        assert_eq!(stream.receiver.recv().await, None);
+        let reason = reason_of(&dialer, &node).await;
+        assert!(reason.contains("revocation list") || reason.contains("CertificateRevoked"), "{reason}");
+    }
 }
 
 #[tokio::test]

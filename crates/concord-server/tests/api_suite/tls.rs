@@ -1,6 +1,7 @@
 //! HTTPS and mutual TLS between nodes, on nodes of this process.
 
 mod clients;
+mod revoked;
 
 use std::time::Duration;
 

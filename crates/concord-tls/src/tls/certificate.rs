@@ -236,6 +236,16 @@ pub(super) fn is_signed_by(
     })
 }
 
+/// Returns whether a certificate is signed with one of these algorithms.
+pub(super) fn is_signed_with(der: &[u8], algorithms: &[&dyn SignatureVerificationAlgorithm]) -> bool {
+    let Some((_, signature)) = signed_part(der) else {
+        return false;
+    };
+    algorithms
+        .iter()
+        .any(|algorithm| *algorithm.signature_alg_id() == *signature.algorithm)
+}
+
 /// A public key or a signature.
 struct AlgorithmAndBits<'a> {
     algorithm: &'a [u8],
@@ -417,7 +427,7 @@ fn take_any<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let (&first, mut after) = after.split_first()?;
     let length = match first {
         0..=0x7f => usize::from(first),
-        // Lengths of one to three bytes, which is enough for any certificate.
+        // Lengths of one to three bytes, which is enough for any certificate, and for the largest revocation list.
         0x81..=0x83 => {
             let (digits, rest) = after.split_at_checked(usize::from(first & 0x7f))?;
             after = rest;

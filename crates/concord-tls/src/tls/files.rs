@@ -11,6 +11,7 @@ use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::revocation::RevocationList;
+use crate::limits::{PEM_BYTES_MAX, REVOCATIONS_BYTES_MAX};
 
 /// Why TLS cannot be set up. Never contains a part of a key.
 #[derive(Debug, thiserror::Error)]
@@ -105,15 +106,19 @@ fn contains(text: &[u8], part: &[u8]) -> bool {
 
 impl PemFile {
     pub(super) fn read(path: &Path) -> Result<Self, TlsError> {
-        Self::read_if(path, |_| Ok(()))
+        Self::read_if(path, PEM_BYTES_MAX, |_| Ok(()))
+    }
+
+    pub(super) fn read_revocations(path: &Path) -> Result<Self, TlsError> {
+        Self::read_if(path, REVOCATIONS_BYTES_MAX, |_| Ok(()))
     }
 
     /// Reads a file that must be private to its owner.
     pub(super) fn read_private(path: &Path) -> Result<Self, TlsError> {
-        Self::read_if(path, |file| check_is_private(path, file))
+        Self::read_if(path, PEM_BYTES_MAX, |file| check_is_private(path, file))
     }
 
-    fn read_if(path: &Path, check: impl Fn(&File) -> Result<(), TlsError>) -> Result<Self, TlsError> {
+    fn read_if(path: &Path, bytes_max: u64, check: impl Fn(&File) -> Result<(), TlsError>) -> Result<Self, TlsError> {
         let unreadable = |source| TlsError::Unreadable {
             path: path.to_owned(),
             source,
@@ -121,7 +126,7 @@ impl PemFile {
         let file = File::open(path).map_err(unreadable)?;
         check(&file)?;
         let bytes =
-            text::read_bytes(file).map_err(|error| match error.kind() == io::ErrorKind::FileTooLarge {
+            text::read_bytes_upto(file, bytes_max).map_err(|error| match error.kind() == io::ErrorKind::FileTooLarge {
                 true => TlsError::unfit(path, error.to_string()),
                 false => unreadable(error),
             })?;

@@ -87,7 +87,7 @@ fn of_rustls(why: &CertificateError) -> Option<&'static str> {
             "is not accepted: the trusted authority of that name has another key, or an RSA key of less than 2048 \
              bits (BadSignature)",
         ),
-        (E::Revoked, "is in the revocation list"),
+        (E::Revoked, "or its authority is in the revocation list"),
         (E::BadEncoding, "is malformed"),
     ];
     reasons

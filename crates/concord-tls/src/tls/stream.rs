@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier as _;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -168,7 +169,7 @@ impl Tls {
     }
 
     /// Returns a future that ends, with the reason, when a new handshake with the certificate of this client would fail:
-    /// the certificate has expired, or a reload has removed its authority. `None`: the client has shown no certificate.
+    /// it has expired or is revoked, or a reload has removed its authority. `None`: the client has shown no certificate.
     pub fn until_refused<S>(
         self: &Arc<Self>,
         stream: &TlsServerStream<S>,
@@ -182,8 +183,8 @@ impl Tls {
         loop {
             let now = UnixTime::now();
             // The first check finds a reload that has happened since the handshake began.
-            if let (Some(clients), Some((own, between))) = (&self.loaded().clients, chain.split_first())
-                && let Err(error) = clients.verify_client_cert(own, between, now)
+            if let Some((own, between)) = chain.split_first()
+                && let Err(error) = self.loaded().verifier.verify_client_cert(own, between, now)
             {
                 return words_of(&error);
             }

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use super::*;
 
 mod foreign;
+mod revoked;
 mod rules;
 
 struct Files {

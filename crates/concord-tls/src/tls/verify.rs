@@ -21,7 +21,7 @@ use super::TlsPurpose;
 use super::certificate::{CertificateFacts, UnfitCertificate};
 use super::files::{PemFile, TlsError};
 use super::policy::{authorities, provider};
-use super::revocation::RevocationList;
+use super::revocation::{RevocationList, has_issued, is_listed, is_self_signed, names_as_issuer, take_revoked};
 use super::rules::TlsRules;
 use super::trusted::is_excused;
 
@@ -39,20 +39,67 @@ pub(super) enum Side {
 /// The content of a file of authorities.
 #[derive(Debug)]
 struct Authorities {
+    /// Those that are not revoked.
     certificates: Vec<CertificateDer<'static>>,
+    revoked: Vec<CertificateDer<'static>>,
+    /// The names of all. A client of a revoked one then still shows its certificate, and the log has the real reason.
+    names: Vec<DistinguishedName>,
     roots: Arc<RootCertStore>,
-    clients: Arc<dyn ClientCertVerifier>,
+    /// `None`: all authorities are revoked.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
 }
 
 impl Authorities {
-    fn read(file: &PemFile) -> Result<Self, TlsError> {
-        let (roots, _) = authorities(file)?;
-        let clients = required_clients(Arc::clone(&roots), provider());
-        Ok(Self {
-            certificates: file.certificates()?.into_iter().map(|(_, one)| one).collect(),
-            clients: clients.map_err(|reason| TlsError::unfit(file.path(), reason))?,
+    /// Returns the authorities of a file that the lists leave, and the lists.
+    fn read(file: &PemFile, revocations: Option<&PemFile>) -> Result<(Self, Vec<RevocationList>), TlsError> {
+        let (all, _) = authorities(file)?;
+        let mut certificates: Vec<_> = file.certificates()?.into_iter().map(|(_, one)| one).collect();
+        let lists = match revocations {
+            Some(file) => file.revocation_lists(&certificates)?,
+            None => Vec::new(),
+        };
+        let revoked = take_revoked(&mut certificates, &lists);
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        let roots = Arc::new(roots);
+        let clients = (!roots.is_empty()).then(|| required_clients(Arc::clone(&roots), provider()));
+        let clients = clients.transpose();
+        let authorities = Self {
+            certificates,
+            revoked,
+            names: all.subjects(),
             roots,
-        })
+            clients: clients.map_err(|reason| TlsError::unfit(file.path(), reason))?,
+        };
+        Ok((authorities, lists))
+    }
+
+    /// Checks that one of them has issued a certificate for this use.
+    fn check(
+        &self,
+        side: Side,
+        own: &CertificateDer<'_>,
+        between: &[CertificateDer<'_>],
+        now: UnixTime,
+        algorithms: WebPkiSupportedAlgorithms,
+    ) -> Result<(), Error> {
+        let signed = match (side, &self.clients) {
+            (_, None) => Err(CertificateError::UnknownIssuer.into()),
+            (Side::Client, Some(clients)) => clients.verify_client_cert(own, between, now).map(drop),
+            (Side::Server, Some(_)) => {
+                let parsed = ParsedCertificate::try_from(own)?;
+                verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, between, now, algorithms.all)
+            }
+        };
+        let Err(error) = signed else { return Ok(()) };
+        if is_excused(&self.certificates, &error, own) {
+            return Ok(());
+        }
+        let is_of_revoked = |one: &CertificateDer<'_>| self.revoked.iter().any(|it| names_as_issuer(one, it));
+        if error == CertificateError::UnknownIssuer.into() && (is_of_revoked(own) || between.iter().any(is_of_revoked)) {
+            return Err(CertificateError::Revoked.into());
+        }
+        Err(error)
     }
 }
 
@@ -74,11 +121,9 @@ impl Verifier {
         revocations: Option<&PemFile>,
         rules: &TlsRules,
     ) -> Result<Self, TlsError> {
-        let authorities = ca.map(Authorities::read).transpose()?;
-        let trusted = authorities.as_ref().map_or(&[][..], |known| &known.certificates);
-        let revocations = revocations
-            .map(|file| file.revocation_lists(trusted))
-            .transpose()?;
+        // Lists need authorities: see `TlsRules::check_without_authority`.
+        let read = ca.map(|ca| Authorities::read(ca, revocations));
+        let (authorities, revocations) = read.transpose()?.unzip();
         Ok(Self {
             purpose,
             authorities,
@@ -86,6 +131,31 @@ impl Verifier {
             rules: rules.clone(),
             algorithms: provider().signature_verification_algorithms,
         })
+    }
+
+    /// Returns whether the file has authorities, and the lists have revoked all of them.
+    pub(super) fn has_revoked_all_authorities(&self) -> bool {
+        let authorities = self.authorities.as_ref();
+        authorities.is_some_and(|known| known.certificates.is_empty())
+    }
+
+    /// Returns whether a revocation list names this certificate itself.
+    pub(super) fn is_listed(&self, certificate: &[u8]) -> bool {
+        is_listed(&self.revocations, certificate)
+    }
+
+    /// Adds the intermediate authorities of the file that a verified chain descends from. Its holder need not send them.
+    pub(super) fn complete(&self, chain: &mut Vec<CertificateDer<'static>>) {
+        let Some(known) = &self.authorities else { return };
+        let mut next = 0;
+        while let Some(certificate) = chain.get(next) {
+            let is_missing = |one: &&CertificateDer<'static>| {
+                !chain.contains(one) && has_issued(one, certificate) && !is_self_signed(one)
+            };
+            let issuers: Vec<_> = known.certificates.iter().filter(is_missing).cloned().collect();
+            chain.extend(issuers);
+            next += 1;
+        }
     }
 
     /// Checks a certificate for one use.
@@ -96,33 +166,10 @@ impl Verifier {
         between: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        if let Some(Authorities {
-            certificates,
-            roots,
-            clients,
-        }) = &self.authorities
-        {
-            let signed = match side {
-                Side::Client => clients.verify_client_cert(own, between, now).map(drop),
-                Side::Server => {
-                    let parsed = ParsedCertificate::try_from(own)?;
-                    verify_server_cert_signed_by_trust_anchor(
-                        &parsed,
-                        roots,
-                        between,
-                        now,
-                        self.algorithms.all,
-                    )
-                }
-            };
-            if let Err(error) = signed
-                && !is_excused(certificates, &error, own)
-            {
-                return Err(error);
-            }
+        if let Some(authorities) = &self.authorities {
+            authorities.check(side, own, between, now, self.algorithms)?;
         }
-        let is_revoked = |one: &[u8]| self.revocations.iter().any(|list| list.revokes(one));
-        if is_revoked(own) || between.iter().any(|one| is_revoked(one)) {
+        if self.is_listed(own) || between.iter().any(|one| self.is_listed(one)) {
             return Err(CertificateError::Revoked.into());
         }
         let facts = CertificateFacts::read(own).map_err(refusal)?;
@@ -136,9 +183,7 @@ impl Verifier {
 impl ClientCertVerifier for Verifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         let authorities = self.authorities.as_ref();
-        authorities
-            .map(|known| known.clients.root_hint_subjects())
-            .unwrap_or_default()
+        authorities.map_or(&[], |known| &known.names)
     }
 
     fn verify_client_cert(

@@ -14,12 +14,15 @@ pub struct TlsNames {
     pub key: &'static str,
     /// The setting for the authorities that must have signed the certificates of clients or peers.
     pub ca: &'static str,
+    /// The setting for the revocation lists.
+    pub revocations: &'static str,
 }
 
 const PEERS: TlsNames = TlsNames {
     certificate: "peers.tls.certificate",
     key: "peers.tls.key",
     ca: "peers.tls.ca",
+    revocations: "peers.tls.revocations",
 };
 
 pub(super) fn check_peers(peers: &PeerConfig) -> Result<(), ConfigError> {
@@ -62,14 +65,18 @@ pub fn open_tls(
     rules: &TlsRules,
 ) -> Result<Tls, ConfigError> {
     Tls::open_with(purpose, settings.clone(), rules.clone())
-        .map_err(|error| unusable(names, settings, &error))
+        .map_err(|error| unusable(names, settings, rules, &error))
 }
 
 /// Converts an error in a file to an error of the setting that names the file.
-fn unusable(names: TlsNames, settings: &TlsSettings, error: &TlsError) -> ConfigError {
+fn unusable(names: TlsNames, settings: &TlsSettings, rules: &TlsRules, error: &TlsError) -> ConfigError {
     let key = match error.path() {
         Some(path) if path == settings.key => names.key,
         Some(path) if settings.ca.as_deref() == Some(path) => names.ca,
+        Some(path) if rules.revocations.as_deref() == Some(path) => names.revocations,
+        // Only peers have these two.
+        Some(path) if rules.outgoing_key.as_deref() == Some(path) => "peers.tls.outgoing_key",
+        Some(path) if rules.outgoing_certificate.as_deref() == Some(path) => "peers.tls.outgoing_certificate",
         Some(_) | None => names.certificate,
     };
     let cause = std::error::Error::source(error)

@@ -40,7 +40,7 @@ fn write_revocations(directory: &Path, issuer: &Issuer<'_, KeyPair>) {
     write_revocation_of(b"b", directory, issuer);
 }
 
-fn write_revocation_of(serial: &[u8], directory: &Path, issuer: &Issuer<'_, KeyPair>) {
+pub(super) fn write_revocation_of(serial: &[u8], directory: &Path, issuer: &Issuer<'_, KeyPair>) {
     let list = rcgen::CertificateRevocationListParams {
         this_update: rcgen::date_time_ymd(2020, 1, 1),
         next_update: rcgen::date_time_ymd(2021, 1, 1),
