@@ -375,6 +375,9 @@ pub(crate) struct ClientArgs {
     /// Whether `CONCORD_TOKEN_FILE` belongs to the cluster of this command.
     #[arg(skip)]
     pub(crate) may_use_token_file_variable: bool,
+    /// The context whose token or password the command does not send, because it has other endpoints.
+    #[arg(skip)]
+    pub(crate) withheld_context: Option<String>,
     #[command(flatten)]
     pub(crate) login: Box<UserArgs>,
 }

@@ -66,9 +66,10 @@ pub fn main(node: NodeCommands) -> ExitCode {
             .copied()
     };
     let as_json = client.as_ref().map(|client| client.output).or_else(local_output) == Some(Output::Json);
+    let withheld = client.as_ref().and_then(|client| client.withheld_context.clone());
     match run(command, client) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print_error(&error, as_json),
+        Err(error) => print_error(&context::with_hint(error, withheld.as_deref()), as_json),
     }
 }
 
@@ -222,7 +223,7 @@ fn client_args(
     let variables_count = !is_option("context");
     let is_said = |name: &str| is_option(name) || (variables_count && args::has_variable(name));
     client.may_use_token_file_variable = variables_count;
-    context::fill(&mut client, wanted.as_deref(), is_said)?;
+    context::fill(&mut client, wanted.as_deref(), is_option, is_said)?;
     Ok(Some(client))
 }
 

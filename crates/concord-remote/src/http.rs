@@ -46,6 +46,7 @@ use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 pub(crate) use self::batches::{HttpLink, Prompt, Step};
 use self::credentials::Credentials;
 pub use self::download::Download;
+pub use self::endpoint::shares_credentials;
 pub use self::error::ClientError;
 pub use self::follow::{Event, Follow};
 pub use self::request::{Effect, Request, encode, key_path};

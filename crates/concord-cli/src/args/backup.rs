@@ -80,9 +80,12 @@ pub(crate) struct EncryptionArgs {
 #[command(group = clap::ArgGroup::new("encrypted").arg("encryption_key_file").requires("to"))]
 pub(crate) struct CreateBackupArgs {
     /// Write the backup to this file on this machine. It replaces only a backup or an empty file. The file is
-    /// encrypted only if this command has a key file.
+    /// encrypted only if this command has a key file. If the cluster encrypts its backups, it needs one, or --plain.
     #[arg(long, value_name = "FILE")]
     pub(crate) to: Option<PathBuf>,
+    /// Do not encrypt the file of --to, even if the cluster encrypts its backups or a variable names a key.
+    #[arg(long, requires = "to", conflicts_with = "encryption_key_file")]
+    pub(crate) plain: bool,
     /// `eventual` works without a quorum, and may lack the latest acknowledged writes.
     #[arg(long, value_enum)]
     pub(crate) consistency: Option<Consistency>,

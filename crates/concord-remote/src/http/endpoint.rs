@@ -3,6 +3,7 @@
 use std::net::Ipv6Addr;
 
 use super::error::ClientError;
+use super::tls::ClientTls;
 
 const HTTPS: &str = "https://";
 /// The default port of a node.
@@ -22,6 +23,18 @@ pub(super) fn endpoint(text: &str, is_secured: bool) -> Result<String, ClientErr
 /// Whether the endpoint uses TLS.
 pub(super) fn is_secure(endpoint: &str) -> bool {
     endpoint.starts_with(HTTPS)
+}
+
+/// Returns whether the credentials for the endpoint `known` may go to `other`. Both must have the same host and port, and
+/// `other` must use TLS if `known` does. `tls` decides what an address without a scheme means.
+pub fn shares_credentials(known: &str, other: &str, tls: &ClientTls) -> bool {
+    let url = |text| reqwest::Url::parse(&endpoint(text, tls.is_set()).ok()?).ok();
+    let (Some(known), Some(other)) = (url(known), url(other)) else {
+        return false;
+    };
+    known.host() == other.host()
+        && known.port_or_known_default() == other.port_or_known_default()
+        && (other.scheme() == "https" || known.scheme() == "http")
 }
 
 fn parse(text: &str, is_secured: bool) -> Result<String, String> {
@@ -116,6 +129,25 @@ mod tests {
             assert_eq!(endpoint(written, false).as_deref(), Ok(used), "{written}");
         }
         assert_eq!(endpoint("node-1", true).as_deref(), Ok("https://node-1:4000"));
+    }
+
+    #[test]
+    fn credentials_go_only_to_the_same_host_and_port_and_never_lose_tls() {
+        for (known, other, is_shared) in [
+            ("node-1", "http://NODE-1:4000/api/v1/", true),
+            ("https://gateway/concord", "https://gateway:443", true),
+            ("[::1]:4000", "[0:0::1]", true),
+            ("node-1", "https://node-1:4000", true),
+            ("https://node-1:4000", "node-1:4000", false),
+            ("node-1", "node-1:4001", false),
+            ("node-1", "http://node-1", false),
+            ("node-1", "node-1.example", false),
+            ("node-1", "http://node-1:4000@node-2:4000", false),
+            ("a:", "a:", false),
+        ] {
+            let shares = shares_credentials(known, other, &ClientTls::default());
+            assert_eq!(shares, is_shared, "{known} {other}");
+        }
     }
 
     #[test]

@@ -118,12 +118,12 @@ async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), Cl
         return removed.try_for_each(|name| session.out.hint(&format!("{}  removed", plain(Some(name)))));
     };
     place::check_file(to)?;
-    download::to(session, args.consistency, to, &keys::of(&args.keys, None)?).await
+    download::to(session, args, to).await
 }
 
 /// Refuses a plain backup if the variables of this command have a key. Only the settings of a node encrypt its own files.
 async fn check_encryption(session: &Session, args: &CreateBackupArgs) -> Result<(), CliError> {
-    if !keys::are_given(&args.keys) || download::key_of_cluster(session).await != Some(Value::Null) {
+    if !keys::are_given(&args.keys) || !matches!(keys::of_cluster(session).await, Ok(None)) {
         return Ok(());
     }
     let settings = match session.directory {

@@ -111,7 +111,7 @@ impl<'a> Side<'a> {
         if name.starts_with("https://") {
             other.tls.ca_cert.clone_from(&client.tls.ca_cert);
         } else if !name.starts_with("http://") {
-            context::fill(&mut other, Some(name), |_| false)?;
+            context::fill(&mut other, Some(name), |_| false, |_| false)?;
         }
         session::other_cluster(&other)
     }

@@ -1,6 +1,7 @@
 //! Contexts: named clusters with their connection options, stored in a file of the user.
 //!
-//! Flags take precedence over variables, variables over the context, and the context over the defaults.
+//! Flags take precedence over variables, variables over the context, and the context over the defaults. Its token and
+//! password go only to its own endpoints, unless `--context` names it.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -10,12 +11,13 @@ use concord_input::path;
 use concord_input::text::{Encoding, TextFile};
 use concord_input::value::{Origin, clean};
 use concord_query::duration;
+use concord_remote::http::shares_credentials;
 use serde::Deserialize;
 use serde_json::json;
 use toml::Spanned;
 
 use crate::args::{ClientArgs, ContextCommand, Output};
-use crate::error::CliError;
+use crate::error::{CliError, Exit};
 use crate::output::Out;
 
 /// The variable with the path of the contexts file. If it is empty, there is no file.
@@ -62,10 +64,11 @@ fn length<'de, D: serde::Deserializer<'de>>(
 }
 
 /// Sets the options that neither a flag nor a variable has set. `wanted` is the name of the requested
-/// context.
+/// context. `is_option` returns whether a flag has set an option, and `is_said` whether a flag or a variable has.
 pub(crate) fn fill(
     client: &mut ClientArgs,
     wanted: Option<&str>,
+    is_option: impl Fn(&str) -> bool,
     is_said: impl Fn(&str) -> bool,
 ) -> Result<(), CliError> {
     let Some(mut file) = File::find()? else {
@@ -91,11 +94,10 @@ pub(crate) fn fill(
     if context.endpoints.is_empty() {
         return Err(file.wrong(format!("context `{name}` has no endpoints")));
     }
+    let endpoints = context.endpoints.iter();
+    let endpoints: Vec<_> = endpoints.map(|one| clean(one, Origin::Other).to_owned()).collect();
     if !is_said("endpoints") {
-        let endpoints = context.endpoints.iter();
-        client.endpoints = endpoints
-            .map(|one| clean(one, Origin::Other).to_owned())
-            .collect();
+        client.endpoints.clone_from(&endpoints);
     }
     if let Some(timeout) = context.timeout.filter(|_| !is_said("timeout")) {
         client.timeout = timeout;
@@ -103,26 +105,61 @@ pub(crate) fn fill(
     if context.user.is_some() && context.token_file.is_some() {
         return Err(file.wrong(format!("context `{name}` has both `user` and `token_file`")));
     }
+    for (own, given, name) in [
+        (&mut client.tls.ca_cert, &context.ca_cert, "ca_cert"),
+        (&mut client.tls.client_cert, &context.client_cert, "client_cert"),
+        (&mut client.tls.client_key, &context.client_key, "client_key"),
+    ] {
+        if let Some(given) = given.as_ref().filter(|_| !is_said(name)) {
+            *own = Some(file.beside(name, given)?);
+        }
+    }
     // Credentials from a flag or a variable replace those of the context as a whole.
     let has_user = client.login.user.is_some() || (is_said("user") && is_said("password_file"));
-    if !has_user && !is_said("token_file") {
-        client.login.user = context.user;
-        if let Some(given) = context.password_file.filter(|_| !is_said("password_file")) {
-            client.login.password_file = Some(file.beside("password_file", &given)?);
-        }
+    if has_user || is_said("token_file") {
+        return Ok(());
     }
-    let token_file = context.token_file.filter(|_| !has_user);
-    for (own, given, name) in [
-        (&mut client.tls.ca_cert, context.ca_cert, "ca_cert"),
-        (&mut client.tls.client_cert, context.client_cert, "client_cert"),
-        (&mut client.tls.client_key, context.client_key, "client_key"),
-        (&mut client.token_file, token_file, "token_file"),
-    ] {
-        if let Some(given) = given.filter(|_| !is_said(name)) {
-            *own = Some(file.beside(name, &given)?);
+    // A password from a flag or a variable is no secret of the context, which then adds only the user.
+    if context.user.is_some() && is_said("password_file") {
+        client.login.user = context.user;
+        return Ok(());
+    }
+    if is_said("endpoints") && !is_option("context") && !has_only(client, &endpoints)? {
+        if context.user.is_some() || context.token_file.is_some() {
+            client.withheld_context = Some(name);
         }
+        return Ok(());
+    }
+    client.login.user = context.user;
+    if let Some(given) = context.password_file.filter(|_| !is_said("password_file")) {
+        client.login.password_file = Some(file.beside("password_file", &given)?);
+    }
+    if let Some(given) = context.token_file {
+        client.token_file = Some(file.beside("token_file", &given)?);
     }
     Ok(())
+}
+
+/// Returns whether each endpoint of a command is one of those of a context.
+fn has_only(client: &ClientArgs, own: &[String]) -> Result<bool, CliError> {
+    let tls = client.tls.client_tls().map_err(CliError::Usage)?;
+    // A comma at the end of a list leaves an empty address.
+    let mut endpoints = client.endpoints.iter().filter(|one| !one.trim().is_empty());
+    Ok(endpoints.all(|other| own.iter().any(|known| shares_credentials(known, other, &tls))))
+}
+
+/// Tells a caller who was denied that the command has not sent the credentials of the context `withheld`.
+pub(crate) fn with_hint(error: CliError, withheld: Option<&str>) -> CliError {
+    match withheld {
+        Some(name) if Exit::of(error.code()) == Exit::Denied => CliError::Stopped {
+            error: Box::new(error),
+            hint: format!(
+                "the credentials of the context `{name}` go only to its own endpoints: to send them to these, add \
+                 `--context {name}` beside `--endpoints`"
+            ),
+        },
+        Some(_) | None => error,
+    }
 }
 
 /// `concord context ...`

@@ -147,7 +147,10 @@ impl Report {
                 holders::names(node, kind, (page.0, page.1, limit), plan).await
             }
             Self::Holders(leases) => holders::of_leases(node, &leases, plan).await,
-            Self::Backups => json(&backups::list(&backups).await?, None),
+            Self::Backups => {
+                let key_id = node.service().backups().key_id();
+                json(&backups::list(&backups, key_id).await?, None)
+            }
             Self::CreateBackup(consistency) => {
                 let (made, removed) = backups.consistency(consistency).create_and_prune().await?;
                 let revision = made.revision;

@@ -79,7 +79,7 @@ async fn a_revoked_leader_gets_no_new_data_and_cannot_write() {
         nodes.push(Concord::open(config).await.unwrap());
     }
     eventually("all three vote", async || {
-        let voters = |node: &Concord| node.status().unwrap().members.iter().filter(|member| member.is_voter).count();
+        let voters = |node: &Concord| node.status().unwrap().members.iter().filter(|member| member.voter).count();
         nodes.iter().all(|node| voters(node) == 3).then_some(())
     })
     .await;

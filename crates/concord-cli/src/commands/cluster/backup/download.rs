@@ -10,11 +10,11 @@ use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
 use concord_remote::http::Request;
 use futures::stream::{self, LocalBoxStream, StreamExt as _, TryStreamExt as _};
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::{BACKUPS, described, encryption, key_id, place, storage};
-use crate::args::Consistency;
+use super::{BACKUPS, described, encryption, key_id, keys, place, storage};
+use crate::args::{Consistency, CreateBackupArgs};
 use crate::error::CliError;
 use crate::input::Binary;
 use crate::output::progress::Progress;
@@ -99,10 +99,14 @@ fn check_replaceable(path: &Path) -> io::Result<()> {
 /// Writes a new backup to a file or a stream, and reports it. With a key, it encrypts the backup.
 pub(super) async fn to(
     session: &mut Session,
-    consistency: Option<Consistency>,
+    args: &CreateBackupArgs,
     to: &Path,
-    keys: &EncryptionKeys,
 ) -> Result<(), CliError> {
+    let keys = &match args.plain {
+        true => EncryptionKeys::none(),
+        false => keys::of(&args.keys, None)?,
+    };
+    let consistency = args.consistency;
     let name = if input::is_standard(to) {
         Path::new("standard output")
     } else {
@@ -110,6 +114,9 @@ pub(super) async fn to(
     };
     let failed = |error| CliError::io(format!("cannot write {}", name.display()), error);
     let destination = Destination::of(to).map_err(failed)?;
+    if keys.is_empty() && !args.plain {
+        keys::check_none_in_cluster(session).await?;
+    }
     let backup = match &destination {
         Destination::File(path) => {
             let file = temporary_file::beside(path, 0o600).map_err(failed)?;
@@ -140,24 +147,10 @@ pub(super) async fn to(
             encryption(key_id.as_deref())
         ),
     };
-    if key_id.is_none()
-        && let Some(Value::String(id)) = key_of_cluster(session).await
-    {
-        session.out.hint(&format!(
-            "warning: this backup is plain, although the cluster encrypts its own with the key {id}. To encrypt it, use \
-             --encryption-key-file"
-        ))?;
-    }
     match destination {
         Destination::Output(_) => session.out.hint(&report),
         Destination::File(_) | Destination::Stream(_) => session.out.line(report),
     }
-}
-
-/// Returns the id of the key with which a node encrypts, or null. `None` if the node does not tell this caller.
-pub(super) async fn key_of_cluster(session: &Session) -> Option<Value> {
-    let answer = session.client.send(&Request::get("/api/v1/status")).await.ok()?;
-    answer.data::<Value>().ok()?.get("backup_key_id").cloned()
 }
 
 /// Downloads the answer into a file, encrypts it if there is a key, and verifies the file.

@@ -1,4 +1,4 @@
-//! The keys of encrypted backups: finds those of a command, and makes a new one.
+//! The keys of encrypted backups: finds those of a command and of its cluster, and makes a new one.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -9,12 +9,15 @@ use base64::engine::general_purpose::STANDARD;
 use concord_raft::backup::EncryptionKeys;
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
-use serde_json::json;
+use concord_remote::http::Request;
+use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+use super::{BACKUPS, patient};
 use crate::args::{EncryptionArgs, Output};
 use crate::error::CliError;
 use crate::output::Out;
+use crate::session::Session;
 use crate::{input, node_settings, os};
 
 /// Reads the keys that the flag names, or else the variables, or else the settings of a node in `config`.
@@ -26,6 +29,42 @@ pub(crate) fn of(args: &EncryptionArgs, config: Option<&Path>) -> Result<Encrypt
 pub(super) fn are_given(args: &EncryptionArgs) -> bool {
     let named = node_settings::backup_keys(args.encryption_key_file.clone(), None);
     !named.is_ok_and(|named| named.encryption_key_file.is_none() && named.encryption_key.is_none())
+}
+
+/// Returns the id of the key with which a node encrypts its backups, if it has one.
+pub(super) async fn of_cluster(session: &Session) -> Result<Option<String>, CliError> {
+    // The status comes first, because it needs no working bucket. A token with only `admin` may not read it.
+    let (answer, field) = match session.client.send(&Request::get("/api/v1/status")).await {
+        Err(error) if error.code() == "forbidden" => {
+            let client = patient(&session.client).await?;
+            (client.send(&Request::get(BACKUPS)).await?, "key_id")
+        }
+        answer => (answer?, "backup_key_id"),
+    };
+    match answer.data::<Value>()?.get(field) {
+        Some(id) => Ok(id.as_str().map(str::to_owned)),
+        None => Err(CliError::request(
+            "unsupported",
+            "this node tells only a token with `read` on all keys whether it encrypts its backups",
+        )),
+    }
+}
+
+/// Checks that the cluster does not encrypt its backups, before a command writes a plain file. Refuses in doubt.
+pub(super) async fn check_none_in_cluster(session: &Session) -> Result<(), CliError> {
+    const CHOICES: &str = "add `--encryption-key-file FILE` to encrypt this one, or `--plain` to write it without encryption";
+    match of_cluster(session).await {
+        Ok(None) => Ok(()),
+        Ok(Some(id)) => Err(CliError::Usage(format!(
+            "the cluster encrypts its backups with the key {id}, and this command has no key: {CHOICES}"
+        ))),
+        // The download would fail in the same way.
+        Err(error) if matches!(error.code(), "unreachable" | "unauthorized" | "forbidden") => Err(error),
+        Err(error) => Err(CliError::Stopped {
+            error: Box::new(error),
+            hint: format!("cannot tell whether the cluster encrypts its backups: {CHOICES}"),
+        }),
+    }
 }
 
 /// `concord backup new-key FILE`

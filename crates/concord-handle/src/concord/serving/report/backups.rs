@@ -94,6 +94,8 @@ pub struct BackupsAnswer {
     /// The continuous archive. Absent if `backup.continuous` is off.
     #[serde(skip_serializing_if = "Option::is_none")]
     archive: Option<ArchiveBody>,
+    /// The id of the key with which this node encrypts new backups. Null if it has none.
+    key_id: Option<String>,
 }
 
 /// The continuous archive, as this node sees it.
@@ -204,10 +206,11 @@ pub struct RemovedAnswer {
     name: String,
 }
 
-pub(super) async fn list(backups: &Backups<'_>) -> Result<BackupsAnswer, Error> {
+pub(super) async fn list(backups: &Backups<'_>, key_id: Option<String>) -> Result<BackupsAnswer, Error> {
     Ok(BackupsAnswer {
         backups: backups.list().await?.into_iter().map(ListedBody::from).collect(),
         archive: backups.archive().await?.map(ArchiveBody::from),
+        key_id,
     })
 }
 

@@ -18,8 +18,8 @@ use crate::lifecycle::local::trials::Runs;
 
 const SAME_KEYS: &str = "give every node the same encryption keys, and restart it";
 const SAVE_FIRST: &str = "do not restart it yet: its memory may have the only copy of the key. Put the key file back. If the \
-                          key is lost, save a plain backup with `concord backup create --to FILE`, and see \"A wrong or \
-                          lost key\" in docs/operations/encryption.md";
+                          key is lost, save a plain backup with `concord backup create --plain --to FILE`, and see \"A \
+                          wrong or lost key\" in docs/operations/encryption.md";
 
 /// The answer of one member. Keys appear only as their ids.
 #[derive(Clone, Debug, Default)]
