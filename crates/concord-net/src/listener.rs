@@ -404,7 +404,13 @@ impl Reception {
     }
 
     /// Carries frames until the connection ends. The engine's tasks run in `work`.
-    async fn serve<S>(&self, stream: S, admitted: &Admitted<Proven>, chain: Option<Arc<PeerChain>>, work: &Work) -> PipeEnd
+    async fn serve<S>(
+        &self,
+        stream: S,
+        admitted: &Admitted<Proven>,
+        chain: Option<Arc<PeerChain>>,
+        work: &Work,
+    ) -> PipeEnd
     where
         S: AsyncRead + AsyncWrite + Send + 'static,
     {

@@ -8,8 +8,8 @@ mod tls;
 
 pub use self::log_window::LogWindow;
 pub use self::tls::{
-    ALERT_RECORD, Authority, CLUSTER_URI, CertificateFacts, HANDSHAKE_RECORD, NODE_URI, NamePart, PeerChain, Reloaded,
-    Tls, TlsError, TlsFailure, TlsPurpose, TlsRules, TlsServerStream, TlsSettings, TlsStatus, Trust,
-    UnfitCertificate, check_issued, check_key, client_config, is_peers_end, is_refused, read_certificates,
-    words,
+    ALERT_RECORD, Authority, CLUSTER_URI, CertificateFacts, HANDSHAKE_RECORD, NODE_URI, NamePart, PeerChain,
+    Reloaded, Tls, TlsError, TlsFailure, TlsPurpose, TlsRules, TlsServerStream, TlsSettings, TlsStatus,
+    Trust, UnfitCertificate, check_issued, check_key, client_config, is_peers_end, is_refused,
+    read_certificates, words,
 };

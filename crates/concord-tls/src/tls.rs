@@ -384,7 +384,11 @@ fn load(
             let as_client = shown.rejection(Side::Client, pair.certificate.path(), &verifier)?;
             rejection = as_client.or(identity.rejection(Side::Server, own.certificate.path(), &verifier)?);
             let server = policy::peer_server(&identity, Arc::clone(&verifier), own.origin())?;
-            client = Some(Arc::new(policy::peer_client(&shown, Arc::clone(&verifier), pair.origin())?));
+            client = Some(Arc::new(policy::peer_client(
+                &shown,
+                Arc::clone(&verifier),
+                pair.origin(),
+            )?));
             outgoing_facts = outgoing.is_some().then_some(shown.facts);
             server
         }
@@ -395,7 +399,9 @@ fn load(
                 .ok()
                 .flatten();
             rejection = own_rejection.filter(|reason| reason.ends_with(reasons::UNSUPPORTED_ALGORITHM));
-            let clients = ca.is_some().then(|| Arc::clone(&verifier) as Arc<dyn ClientCertVerifier>);
+            let clients = ca
+                .is_some()
+                .then(|| Arc::clone(&verifier) as Arc<dyn ClientCertVerifier>);
             policy::client_server(&identity, clients.as_ref(), alpn, rules, own.origin())?
         }
     };

@@ -62,7 +62,9 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let certificate = match root {
             Some(root) => {
-                params.distinguished_name.push(rcgen::DnType::CommonName, "intermediate");
+                params
+                    .distinguished_name
+                    .push(rcgen::DnType::CommonName, "intermediate");
                 params.serial_number = Some(INTERMEDIATE.into());
                 params.signed_by(&key, &root.issuer).unwrap().pem() + &root.certificate
             }

@@ -389,11 +389,15 @@ async fn each_end_closes_the_calls_and_streams_of_a_revoked_peer() {
         issuer.revoke(&[serial], &list);
         one.reload().unwrap();
         two.reload().unwrap();
-        let refused = || dialer.stats().refused(RefusalReason::Tls) + node.serving.stats().refused(RefusalReason::Tls);
+        let refused =
+            || dialer.stats().refused(RefusalReason::Tls) + node.serving.stats().refused(RefusalReason::Tls);
         wait_until(|| refused() == 2 && dialer.stats().open == 0).await;
         assert_eq!(stream.receiver.recv().await, None);
         let reason = reason_of(&dialer, &node).await;
-        assert!(reason.contains("revocation list") || reason.contains("CertificateRevoked"), "{reason}");
+        assert!(
+            reason.contains("revocation list") || reason.contains("CertificateRevoked"),
+            "{reason}"
+        );
     }
 }
 

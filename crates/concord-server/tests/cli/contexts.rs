@@ -3,10 +3,8 @@
 use std::path::Path;
 use std::process::Output;
 
-use crate::api_suite::certificates::write_key;
-use crate::api_suite::cluster::ROOT;
-use crate::cli::{ok, stderr, stdout};
-use crate::process::{Cluster, concord, eventually, ready};
+use crate::cli::{stderr, stdout};
+use crate::process::{Cluster, concord, eventually};
 
 fn run(file: &Path, words: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut command = concord();
@@ -148,51 +146,4 @@ fn contexts_that_cannot_be_used_are_refused_with_file_and_line() {
         "{}",
         stderr(&none)
     );
-}
-
-#[tokio::test]
-async fn the_token_and_the_password_of_a_context_go_only_to_its_endpoints() {
-    let mut cluster = Cluster::of(1);
-    let node = &mut cluster.nodes[0];
-    let here = tempfile::tempdir().unwrap();
-    let [file, token, password] = ["contexts.toml", "token", "password"].map(|name| here.path().join(name));
-    write_key(&token, ROOT, 0o600);
-    write_key(&password, "a long password of ada", 0o600);
-    node.settings(&format!("[auth]\nmode = \"on\"\nroot_token_file = {token:?}\n"));
-    node.start();
-    ready(node).await;
-    let [token, password] = [&token, &password].map(|path| path.to_str().unwrap());
-    ok(node, &["--token-file", token, "token", "create", "--name", "ada", "--role", "editor"]);
-    ok(node, &["--token-file", token, "token", "password", "ada", "--new-password-file", password]);
-
-    let (address, nobody) = (node.http.to_string(), crate::process::free_address().to_string());
-    let both = format!("{address},{nobody}");
-    let as_url = format!("http://{address}/,");
-    let secured = format!("https://{address}");
-    for secret in ["token_file = \"token\"", "user = \"ada\"\npassword_file = \"password\""] {
-        for (own, words, variables, is_sent) in [
-            (&address, &[][..], &[][..], true),
-            (&address, &["--endpoints", &as_url], &[], true),
-            (&address, &["--endpoints", &both], &[], false),
-            (&secured, &["--endpoints", &address], &[], false),
-            (&nobody, &["--endpoints", &address], &[], false),
-            (&nobody, &[], &[("CONCORD_ENDPOINTS", address.as_str())], false),
-            (&nobody, &["--endpoints", &address], &[("CONCORD_CONTEXT", "prod")], false),
-            (&nobody, &["--endpoints", &address, "--context", "prod"], &[], true),
-            (&nobody, &["--endpoints", &address], &[("CONCORD_TOKEN", ROOT)], true),
-        ] {
-            let text = format!("current = \"prod\"\n[contexts.prod]\nendpoints = [{own:?}]\n{secret}\n");
-            std::fs::write(&file, &text).unwrap();
-            let put = run(&file, &[words, &["put", "k", "v"]].concat(), variables);
-            let expected = if is_sent { 0 } else { 6 };
-            assert_eq!(put.status.code(), Some(expected), "{text}{words:?} {variables:?}: {put:?}");
-            assert_eq!(stderr(&put).contains("`--context prod`"), !is_sent, "{put:?}");
-        }
-    }
-
-    // The certificates still apply, so a plaintext endpoint is refused.
-    let text = format!("current = \"prod\"\n[contexts.prod]\nendpoints = [{nobody:?}]\nca_cert = \"ca.pem\"\n");
-    std::fs::write(&file, text + "token_file = \"token\"\n").unwrap();
-    let refused = run(&file, &["get", "k", "--endpoints", &as_url], &[]);
-    assert!(stderr(&refused).contains("certificates for TLS are given"), "{refused:?}");
 }

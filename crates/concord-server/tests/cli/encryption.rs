@@ -15,6 +15,7 @@ use crate::process::{Cluster, Node, concord, eventually, ready, run};
 
 const VARIABLE: &str = "CONCORD_BACKUP_ENCRYPTION_KEY_FILE";
 const FLAG: &str = "--encryption-key-file";
+const ROOT: &str = "sk_concord_AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8";
 
 /// Runs a command without a cluster. Returns its exit code and all its output.
 fn here(key_file: &str, words: &[&str]) -> (i32, String) {
@@ -213,12 +214,12 @@ async fn commands_say_what_is_plain_and_health_reads_the_key_file() {
     let encrypted = format!("encrypted with the key {id}");
     assert!(ok(node, &["backup", "create"]).contains(&encrypted));
     assert!(ok(node, &["backup", "list"]).contains(&id));
-    for (flags, words, is_plain) in [(&["--plain"][..], "plain", true), (&[FLAG, &key], &encrypted, false)] {
+    for (flags, words, is_plain) in [
+        (&["--plain"][..], "plain", true),
+        (&[FLAG, &key], &encrypted, false),
+    ] {
         let made = run(node, &[&["backup", "create", "--to", &file], flags].concat());
-        assert!(
-            stdout(&made).contains(words),
-            "{made:?}"
-        );
+        assert!(stdout(&made).contains(words), "{made:?}");
         says(&key, &["backup", "verify", &file], 0, words);
         let json: Value =
             serde_json::from_str(&here(&key, &["backup", "verify", &file, "-o", "json"]).1).unwrap();
@@ -245,14 +246,20 @@ async fn a_cluster_with_a_key_gives_no_plain_file_unless_the_command_asks_for_on
     let ((key, id), files) = (new_key(&dir, "key"), TempDir::new().unwrap());
     let (node, place, file) = (cluster.node(1), within(&dir, "place"), within(&files, "a.backup"));
     let (root, admin) = (within(&dir, "root"), within(&dir, "admin"));
-    crate::api_suite::certificates::write_key(Path::new(&root), crate::api_suite::cluster::ROOT, 0o600);
+    fs::write(&root, ROOT).unwrap();
+    fs::set_permissions(&root, fs::Permissions::from_mode(0o600)).unwrap();
     let auth = format!("[auth]\nmode = \"on\"\nroot_token_file = {root:?}\n");
     node.settings(&(settings(&place, None) + &auth));
     node.start();
     ready(node).await;
     let as_root = |node: &Node, words: &[&str]| ok(node, &[&["--token-file", &root], words].concat());
     as_root(node, &["role", "create", "saver", "--permissions", "admin"]);
-    let made = as_root(node, &["token", "create", "--name", "saver", "--role", "saver", "-o", "json"]);
+    let made = as_root(
+        node,
+        &[
+            "token", "create", "--name", "saver", "--role", "saver", "-o", "json",
+        ],
+    );
     let made: Value = serde_json::from_str(&made).unwrap();
     fs::write(&admin, made["secret"].as_str().unwrap()).unwrap();
     fails(node, &["--token-file", &admin, "status"], 6, "");
@@ -261,22 +268,47 @@ async fn a_cluster_with_a_key_gives_no_plain_file_unless_the_command_asks_for_on
 
     restart(node, &(settings(&place, Some(&key)) + &auth)).await;
     for token in [&root, &admin] {
-        let create = |words: &[&str]| run(node, &[&["--token-file", token, "backup", "create"], words].concat());
+        let create = |words: &[&str]| {
+            run(
+                node,
+                &[&["--token-file", token, "backup", "create"], words].concat(),
+            )
+        };
         for to in [&file, "-"] {
             let refused = create(&["--to", to]);
-            assert_eq!((refused.status.code(), stdout(&refused)), (Some(2), ""), "{refused:?}");
+            assert_eq!(
+                (refused.status.code(), stdout(&refused)),
+                (Some(2), ""),
+                "{refused:?}"
+            );
             let said = stderr(&refused);
-            assert!([&id, FLAG, "--plain"].iter().all(|word| said.contains(word)), "{said}");
+            assert!(
+                [&id, FLAG, "--plain"].iter().all(|word| said.contains(word)),
+                "{said}"
+            );
             assert_eq!(fs::read_dir(&files).unwrap().count(), 0);
         }
         assert!(stdout(&create(&["--to", &file, "--plain"])).contains("plain"));
         assert!(stdout(&create(&["--to", &file, FLAG, &key])).contains(&id));
-        assert_eq!(create(&["--to", &file, "--plain", FLAG, &key]).status.code(), Some(2));
+        assert_eq!(
+            create(&["--to", &file, "--plain", FLAG, &key]).status.code(),
+            Some(2)
+        );
         assert_eq!(create(&["--plain"]).status.code(), Some(2));
         fs::remove_file(&file).unwrap();
     }
     // The variable of a script may name the key that is lost.
     let endpoint = node.http.to_string();
-    let create = ["--endpoints", &endpoint, "--token-file", &admin, "backup", "create", "--plain", "--to", &file];
+    let create = [
+        "--endpoints",
+        &endpoint,
+        "--token-file",
+        &admin,
+        "backup",
+        "create",
+        "--plain",
+        "--to",
+        &file,
+    ];
     says(&within(&dir, "lost"), &create, 0, "plain");
 }

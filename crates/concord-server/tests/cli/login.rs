@@ -111,3 +111,50 @@ async fn flags_then_variables_then_the_context_choose_the_user() {
     }
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_token_and_the_password_of_a_context_go_only_to_its_endpoints() {
+    let (db, files) = start().await;
+    let (dir, address) = (files.path(), db.http_address().unwrap().to_string());
+    let (other, secured) = (
+        crate::process::free_address().to_string(),
+        format!("https://{address}"),
+    );
+    let write = |own: &str, rest: &str| {
+        let text = format!("current = 'prod'\n[contexts.prod]\nendpoints = ['{own}']\n{rest}\n");
+        std::fs::write(dir.join("contexts.toml"), text).unwrap();
+    };
+    let there = format!(" --endpoints {address}");
+    for secret in ["token_file = 'token'", "user = 'ann'\npassword_file = 'password'"] {
+        for (own, flags, variables, is_sent) in [
+            (&address, "", &[][..], true),
+            (&address, &format!(" --endpoints http://{address}/,"), &[], true),
+            (&address, &format!("{there},{other}"), &[], false),
+            (&secured, &there, &[], false),
+            (&other, &there, &[], false),
+            (&other, "", &[("CONCORD_ENDPOINTS", address.as_str())], false),
+            (&other, &there, &[("CONCORD_CONTEXT", "prod")], false),
+            (&other, &format!("{there} --context prod"), &[], true),
+            (&other, &there, &[("CONCORD_TOKEN", ROOT)], true),
+        ] {
+            write(own, secret);
+            let put = run(dir, variables, &format!("put k v{flags}"));
+            let case = format!("{own} {secret}{flags} {variables:?}: {put:?}");
+            assert_eq!(put.status.code(), Some(if is_sent { 0 } else { 6 }), "{case}");
+            assert_eq!(
+                super::stderr(&put).contains("`--context prod`"),
+                !is_sent,
+                "{case}"
+            );
+        }
+    }
+
+    // The certificates still apply, so a plaintext endpoint is refused.
+    write(&other, "token_file = 'token'\nca_cert = 'ca.pem'");
+    let refused = run(dir, &[], &format!("get k --endpoints http://{address}"));
+    assert!(
+        super::stderr(&refused).contains("certificates for TLS are given"),
+        "{refused:?}"
+    );
+    db.shutdown().await.unwrap();
+}

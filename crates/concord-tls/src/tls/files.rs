@@ -118,18 +118,23 @@ impl PemFile {
         Self::read_if(path, PEM_BYTES_MAX, |file| check_is_private(path, file))
     }
 
-    fn read_if(path: &Path, bytes_max: u64, check: impl Fn(&File) -> Result<(), TlsError>) -> Result<Self, TlsError> {
+    fn read_if(
+        path: &Path,
+        bytes_max: u64,
+        check: impl Fn(&File) -> Result<(), TlsError>,
+    ) -> Result<Self, TlsError> {
         let unreadable = |source| TlsError::Unreadable {
             path: path.to_owned(),
             source,
         };
         let file = File::open(path).map_err(unreadable)?;
         check(&file)?;
-        let bytes =
-            text::read_bytes_upto(file, bytes_max).map_err(|error| match error.kind() == io::ErrorKind::FileTooLarge {
+        let bytes = text::read_bytes_upto(file, bytes_max).map_err(|error| {
+            match error.kind() == io::ErrorKind::FileTooLarge {
                 true => TlsError::unfit(path, error.to_string()),
                 false => unreadable(error),
-            })?;
+            }
+        })?;
         // The text between the sections may have any encoding.
         let converted = Zeroizing::new(text::converted(&bytes).into_owned());
         let text = match contains(&converted, b"-----BEGIN ") {

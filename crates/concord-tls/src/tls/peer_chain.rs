@@ -25,7 +25,10 @@ impl PeerChain {
     /// # Errors
     ///
     /// If a reload during the handshake has ended the trust in the peer.
-    pub fn of_dialer<S>(tls: &Arc<Tls>, stream: &TlsServerStream<S>) -> Result<Option<Arc<Self>>, TlsFailure> {
+    pub fn of_dialer<S>(
+        tls: &Arc<Tls>,
+        stream: &TlsServerStream<S>,
+    ) -> Result<Option<Arc<Self>>, TlsFailure> {
         Self::new(tls, Side::Client, stream.get_ref().1.peer_certificates())
     }
 

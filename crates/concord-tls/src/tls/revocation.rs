@@ -7,7 +7,9 @@ use std::ops::Range;
 
 use rustls::pki_types::CertificateDer;
 
-use super::certificate::{RawPart, is_signed_by, is_signed_with, issuer_and_serial, raw_subject, revoked_serials, text_of};
+use super::certificate::{
+    RawPart, is_signed_by, is_signed_with, issuer_and_serial, raw_subject, revoked_serials, text_of,
+};
 use super::policy::provider;
 
 /// A serial number of this many bytes is random, so two authorities with similar names do not share it.

@@ -21,7 +21,9 @@ use super::TlsPurpose;
 use super::certificate::{CertificateFacts, UnfitCertificate};
 use super::files::{PemFile, TlsError};
 use super::policy::{authorities, provider};
-use super::revocation::{RevocationList, has_issued, is_listed, is_self_signed, names_as_issuer, take_revoked};
+use super::revocation::{
+    RevocationList, has_issued, is_listed, is_self_signed, names_as_issuer, take_revoked,
+};
 use super::rules::TlsRules;
 use super::trusted::is_excused;
 
@@ -96,7 +98,9 @@ impl Authorities {
             return Ok(());
         }
         let is_of_revoked = |one: &CertificateDer<'_>| self.revoked.iter().any(|it| names_as_issuer(one, it));
-        if error == CertificateError::UnknownIssuer.into() && (is_of_revoked(own) || between.iter().any(is_of_revoked)) {
+        if error == CertificateError::UnknownIssuer.into()
+            && (is_of_revoked(own) || between.iter().any(is_of_revoked))
+        {
             return Err(CertificateError::Revoked.into());
         }
         Err(error)

@@ -95,7 +95,9 @@ pub(crate) fn fill(
         return Err(file.wrong(format!("context `{name}` has no endpoints")));
     }
     let endpoints = context.endpoints.iter();
-    let endpoints: Vec<_> = endpoints.map(|one| clean(one, Origin::Other).to_owned()).collect();
+    let endpoints: Vec<_> = endpoints
+        .map(|one| clean(one, Origin::Other).to_owned())
+        .collect();
     if !is_said("endpoints") {
         client.endpoints.clone_from(&endpoints);
     }

@@ -27,8 +27,14 @@ async fn a_revocation_ends_the_watches_of_http_and_etcd() {
         config.tls_reload_interval = Duration::from_millis(100);
         let concord = Concord::open(config).await.unwrap();
         concord.wait_until_ready(PATIENCE).await.unwrap();
-        let http = format!("https://localhost:{}/api/v1/watch", concord.http_address().unwrap().port());
-        let etcd = format!("https://localhost:{}/v3/watch", concord.etcd_address().unwrap().port());
+        let http = format!(
+            "https://localhost:{}/api/v1/watch",
+            concord.http_address().unwrap().port()
+        );
+        let etcd = format!(
+            "https://localhost:{}/v3/watch",
+            concord.etcd_address().unwrap().port()
+        );
         let watches = |holder: &TlsSettings| {
             let client = client(&root, Some(holder));
             let body = r#"{"create_request":{"key":"aw=="}}"#;
@@ -74,12 +80,21 @@ async fn a_revoked_leader_gets_no_new_data_and_cannot_write() {
             peers = peers.join(first.peer_address().unwrap());
             peers.tls_rules.revocations = Some(list.clone());
         }
-        let mut config = Config::at(authority.path(&format!("data-{id}"))).node_id(id).peers(peers);
+        let mut config = Config::at(authority.path(&format!("data-{id}")))
+            .node_id(id)
+            .peers(peers);
         config.tls_reload_interval = Duration::from_millis(100);
         nodes.push(Concord::open(config).await.unwrap());
     }
     eventually("all three vote", async || {
-        let voters = |node: &Concord| node.status().unwrap().members.iter().filter(|member| member.voter).count();
+        let voters = |node: &Concord| {
+            node.status()
+                .unwrap()
+                .members
+                .iter()
+                .filter(|member| member.voter)
+                .count()
+        };
         nodes.iter().all(|node| voters(node) == 3).then_some(())
     })
     .await;
@@ -102,7 +117,10 @@ async fn a_revoked_leader_gets_no_new_data_and_cannot_write() {
 async fn an_oversized_list_stops_the_start_with_the_name_of_its_setting() {
     let authority = Authority::new();
     let list = authority.path("list.der");
-    std::fs::File::create(&list).unwrap().set_len((16 << 20) + 1).unwrap();
+    std::fs::File::create(&list)
+        .unwrap()
+        .set_len((16 << 20) + 1)
+        .unwrap();
     let files = authority.write("node", &Holder::node(1));
     let mut http = HttpConfig::new("127.0.0.1:0").tls(files.clone());
     http.tls_rules.revocations = Some(list.clone());

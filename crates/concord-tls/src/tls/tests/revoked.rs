@@ -15,7 +15,9 @@ impl Holder {
     fn new(name: &str, is_ca: IsCa, key: KeyPair, parent: Option<&Self>) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = is_ca;
-        params.distinguished_name.push(DnType::CommonName, name.trim_end_matches('2'));
+        params
+            .distinguished_name
+            .push(DnType::CommonName, name.trim_end_matches('2'));
         params.serial_number = Some(name.as_bytes().to_vec().into());
         let uri = SanType::URI("concord://node/2".try_into().unwrap());
         params.subject_alt_names.push(uri);
@@ -71,12 +73,17 @@ impl Files {
         ];
         let outcomes = uses.map(|(purpose, side)| {
             let loaded = self.open(purpose).unwrap().loaded();
-            loaded.verifier.check(side, &chain[0], &chain[1..], UnixTime::now())
+            loaded
+                .verifier
+                .check(side, &chain[0], &chain[1..], UnixTime::now())
         });
         if outcomes == [Ok(()), Ok(()), Ok(())] {
             return false;
         }
-        assert_eq!(outcomes, [(); 3].map(|()| Err(rustls::CertificateError::Revoked.into())));
+        assert_eq!(
+            outcomes,
+            [(); 3].map(|()| Err(rustls::CertificateError::Revoked.into()))
+        );
         true
     }
 }
@@ -96,7 +103,11 @@ fn a_revoked_intermediate_in_the_ca_file_is_dropped_with_those_below_it() {
         ("low", &root, [false; 5]),
     ] {
         files.revoke(name, issuer);
-        assert_eq!(leaves.each_ref().map(|leaf| files.is_revoked(leaf)), revoked, "{name}");
+        assert_eq!(
+            leaves.each_ref().map(|leaf| files.is_revoked(leaf)),
+            revoked,
+            "{name}"
+        );
     }
 }
 
@@ -146,7 +157,11 @@ fn without_a_remaining_authority_the_files_load_and_every_certificate_is_refused
         let verifier = &tls.loaded().verifier;
         assert!(verifier.client_auth_mandatory());
         for certificate in [&root.leaf()[0], middle.certificate.der()] {
-            assert!(verifier.verify_client_cert(certificate, &[], UnixTime::now()).is_err());
+            assert!(
+                verifier
+                    .verify_client_cert(certificate, &[], UnixTime::now())
+                    .is_err()
+            );
         }
     }
     assert!(files.is_revoked(&middle.leaf()));
@@ -191,11 +206,22 @@ fn der(tag: u8, value: &[u8]) -> Vec<u8> {
 fn a_revocation_list_may_have_16_mib() {
     let (files, root) = (files(), Holder::authority("root", None));
     files.trust(&[&root]);
-    let name = der(0x30, &der(0x31, &der(0x30, &[der(6, &[0x55, 4, 3]), der(12, b"root")].concat())));
+    let name = der(
+        0x30,
+        &der(
+            0x31,
+            &der(0x30, &[der(6, &[0x55, 4, 3]), der(12, b"root")].concat()),
+        ),
+    );
     let list = |padding: usize| {
         let serials = [&b"zebra"[..], &vec![1; padding], b"leaf", b"ant", b"lea"];
         let entries = serials.map(|serial| der(0x30, &der(2, serial))).concat();
-        let body = [der(0x30, &[]), name.clone(), der(0x17, b"200101000000Z"), der(0x30, &entries)];
+        let body = [
+            der(0x30, &[]),
+            name.clone(),
+            der(0x17, b"200101000000Z"),
+            der(0x30, &entries),
+        ];
         der(0x30, &der(0x30, &body.concat()))
     };
     let padding = (16 << 20) - list(0).len();

@@ -97,11 +97,7 @@ fn check_replaceable(path: &Path) -> io::Result<()> {
 }
 
 /// Writes a new backup to a file or a stream, and reports it. With a key, it encrypts the backup.
-pub(super) async fn to(
-    session: &mut Session,
-    args: &CreateBackupArgs,
-    to: &Path,
-) -> Result<(), CliError> {
+pub(super) async fn to(session: &mut Session, args: &CreateBackupArgs, to: &Path) -> Result<(), CliError> {
     let keys = &match args.plain {
         true => EncryptionKeys::none(),
         false => keys::of(&args.keys, None)?,

@@ -52,7 +52,8 @@ pub(super) async fn of_cluster(session: &Session) -> Result<Option<String>, CliE
 
 /// Checks that the cluster does not encrypt its backups, before a command writes a plain file. Refuses in doubt.
 pub(super) async fn check_none_in_cluster(session: &Session) -> Result<(), CliError> {
-    const CHOICES: &str = "add `--encryption-key-file FILE` to encrypt this one, or `--plain` to write it without encryption";
+    const CHOICES: &str =
+        "add `--encryption-key-file FILE` to encrypt this one, or `--plain` to write it without encryption";
     match of_cluster(session).await {
         Ok(None) => Ok(()),
         Ok(Some(id)) => Err(CliError::Usage(format!(
