@@ -26,6 +26,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          # `cargo xtask api` reads the manual of the last release from its commit.
+          fetch-depth: 0
       - uses: actions/setup-python@v6
         with:
           python-version: |

@@ -51,6 +51,23 @@ pub(crate) fn clippy(crates: &Crates) -> Result<(), Failure> {
     })
 }
 
+/// Checks that the documentation comments have no warnings.
+pub(crate) fn rustdoc() -> Result<(), Failure> {
+    let mut rustdoc = shell::cargo(&[
+        "doc",
+        "--locked",
+        "--no-deps",
+        "--document-private-items",
+        "--quiet",
+    ]);
+    rustdoc
+        .env("RUSTDOC", shell::root().join("xtask/rustdoc"))
+        .env("RUSTDOCFLAGS", "--deny warnings");
+    // Without `test-util`, which is not part of the API. Other crates keep the features that clippy has checked them with.
+    rustdoc.args(["--no-default-features", "--features=concord-server/default"]);
+    shell::run(rustdoc.args(Crates::All.arguments()))
+}
+
 /// Returns whether a cargo component is installed. See [`skip`] for a missing one.
 fn is_available(command: &str, component: &str) -> Result<bool, Failure> {
     if shell::has_cargo_command(command) {

@@ -21,14 +21,15 @@ const TESTS: [Gate; 3] = [
 ];
 
 /// The gates besides the tests. The first five do not lock the build directory of the tests, so they never delay them.
-const GATES: [Gate; 10] = [
+const GATES: [Gate; 11] = [
     ("tidy", tidy::run),
     ("deps", deps::run),
     ("fmt", check::fmt),
     ("ruff", ruff::run),
     ("site", || site::test().and_then(|()| site::build())),
     ("clippy", || check::clippy(&Crates::All)),
-    ("rustdoc and api", || api::check(&ALL, &[])),
+    ("rustdoc", check::rustdoc),
+    ("api", api::run),
     ("package", packages::pack),
     ("fuzz", fuzz::gate),
     ("doctests", || {

@@ -1,8 +1,8 @@
 //! Developer commands: `cargo xtask COMMAND`, one file a command.
 //!
 //! Depends on no Concord crate, so that it still builds when one of them does not.
-//! Every command prints the command lines that it runs; only `golden --update`, `api --release`,
-//! `notices` and `publish prepare` write to the tree.
+//! Every command prints the command lines that it runs; only `golden --update`, `notices`
+//! and `publish prepare` write to the tree.
 
 mod api;
 mod args;
@@ -20,6 +20,7 @@ mod fuzz;
 mod golden;
 mod notices;
 mod packages;
+mod previous;
 mod publish;
 mod python;
 mod release;
@@ -63,9 +64,8 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   notices                   renews LICENSE-THIRD-PARTY, the licences of what the program links
   systems                   compiles for Windows, macOS and ARM64 Linux, with the toolchain in the
                             directory XTASK_SYSTEMS_TOOLCHAIN if that is set
-  api [--release | --complete]
-                            rustdoc, and the public API against the last release; --release renews the
-                            listing, and --complete also fails if the listing lacks a public item
+  rustdoc                   the links and the form of documentation comments
+  api                       the Rust examples and names of the last release's manual, against the checkout
   sim [--seed N | --seeds N | --minutes M | --mutants | --mutant NAME | --flips | --traces]
                             the simulated cluster: fixed seeds, one seed, fresh ones, or planted bugs
   chaos [--minutes M] [--seed N] [--small-disks] [--clocks] [--program PATH]
@@ -141,7 +141,8 @@ fn run(mut args: Args) -> Result<(), Failure> {
         "notices" => args.finish().and_then(|()| notices::run()),
         "site" => site::run(args),
         "systems" => args.finish().and_then(|()| systems::run()),
-        "api" => api::run(args, &ci::ALL),
+        "api" => args.finish().and_then(|()| api::run()),
+        "rustdoc" => args.finish().and_then(|()| check::rustdoc()),
         "release" => release::run(args),
         "packages" => packages::run(args),
         "dist" => dist::run(args),

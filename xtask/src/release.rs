@@ -3,7 +3,6 @@
 //! A part that cannot run has failed. The other parts still run, because a second attempt takes long.
 
 mod parts;
-mod previous;
 
 use std::cell::OnceCell;
 use std::path::PathBuf;
@@ -12,7 +11,7 @@ use std::time::Instant;
 
 use self::parts::{PARTS, Part};
 use crate::args::Args;
-use crate::{Failure, cluster, dist, shell};
+use crate::{Failure, cluster, dist, previous, shell};
 
 /// The `release` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {

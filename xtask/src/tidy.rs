@@ -9,7 +9,7 @@ mod formats;
 mod invariants;
 mod lines;
 mod links;
-mod markdown;
+pub(crate) mod markdown;
 mod names;
 mod paths;
 pub(crate) mod source;

@@ -5,7 +5,6 @@ mod api_suite;
 mod operations;
 #[expect(dead_code, reason = "only a few of these tests start the program")]
 mod process;
-mod released_names;
 #[cfg(feature = "s3")]
 mod s3;
 mod workers;

@@ -48,10 +48,19 @@ pub(super) fn local_links(document: &Source) -> Vec<(usize, &str)> {
 
 /// Returns the text in backticks and in code blocks, each piece with the number of its line.
 pub(super) fn code(document: &Source) -> Vec<(usize, &str)> {
+    code_of(lines(document))
+}
+
+/// Does the same without the code blocks.
+pub(crate) fn inline_code(document: &Source) -> Vec<(usize, &str)> {
+    code_of(lines(document).into_iter().filter(|line| !line.is_in_code_block))
+}
+
+fn code_of<'a>(lines: impl IntoIterator<Item = Line<'a>>) -> Vec<(usize, &'a str)> {
     let mut pieces = Vec::new();
     // Code in backticks can continue on the next line, but not in the next paragraph.
     let mut is_code = false;
-    for line in lines(document) {
+    for line in lines {
         if line.is_in_code_block {
             pieces.push((line.number, line.text));
             continue;

@@ -49,7 +49,11 @@ impl Tree {
         let mut git = std::process::Command::new("git");
         git.args(["ls-files", "--cached", "--others", "--exclude-standard"])
             .current_dir(root);
-        let listing = shell::output(&mut git)?;
+        Ok(Self::read(root, &shell::output(&mut git)?))
+    }
+
+    /// Reads the files under `root` whose paths are the lines of `listing`.
+    pub(crate) fn read(root: &Path, listing: &str) -> Self {
         let (mut files, mut generated) = (Vec::new(), Vec::new());
         for path in listing.lines().map(str::to_owned) {
             // A file that is deleted but not yet staged cannot be read.
@@ -70,7 +74,7 @@ impl Tree {
         }
         files.sort_by(|a, b| a.path.cmp(&b.path));
         files.dedup_by(|a, b| a.path == b.path);
-        Ok(Self { files, generated })
+        Self { files, generated }
     }
 
     /// A tree of given files, for tests of rules.
