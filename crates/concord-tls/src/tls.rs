@@ -345,16 +345,7 @@ fn load(
     known: Option<&[[u8; 32]]>,
 ) -> Result<Option<Loaded>, TlsError> {
     let own = Pair::read(&settings.certificate, &settings.key, rules)?;
-    let outgoing = match (&rules.outgoing_certificate, &rules.outgoing_key) {
-        (Some(certificate), Some(key)) => Some(Pair::read(certificate, key, rules)?),
-        (Some(path), None) | (None, Some(path)) => {
-            return Err(TlsError::unfit(
-                path,
-                "outgoing connections need both a certificate and a key",
-            ));
-        }
-        (None, None) => None,
-    };
+    let outgoing = Pair::read_outgoing(rules)?;
     let ca = settings.ca.as_deref().map(PemFile::read).transpose()?;
     let revocations = rules.revocations.as_deref().map(PemFile::read_revocations);
     let revocations = revocations.transpose()?;
@@ -437,6 +428,18 @@ impl Pair {
                 false => PemFile::read(key)?,
             },
         })
+    }
+
+    /// Reads the pair for outgoing connections, if the rules name one.
+    fn read_outgoing(rules: &TlsRules) -> Result<Option<Self>, TlsError> {
+        match (&rules.outgoing_certificate, &rules.outgoing_key) {
+            (Some(certificate), Some(key)) => Self::read(certificate, key, rules).map(Some),
+            (Some(path), None) | (None, Some(path)) => Err(TlsError::unfit(
+                path,
+                "outgoing connections need both a certificate and a key",
+            )),
+            (None, None) => Ok(None),
+        }
     }
 
     fn identity(&self, purpose: TlsPurpose, rules: &TlsRules) -> Result<Identity, TlsError> {

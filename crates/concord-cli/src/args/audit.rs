@@ -15,7 +15,7 @@ pub(crate) enum AuditCommand {
     /// Verify that no line was edited, added, reordered or removed. Exits with 10 if one was.
     Verify(Box<AuditVerifyArgs>),
     /// Show the status of the node's audit log.
-    Status(ClientArgs),
+    Status(Box<ClientArgs>),
 }
 
 /// Selects lines of the audit log.

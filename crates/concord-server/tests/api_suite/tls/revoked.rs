@@ -109,7 +109,10 @@ async fn a_revoked_leader_gets_no_new_data_and_cannot_write() {
     let refused = nodes[0].put("k", "revoked").timeout(Duration::from_secs(1)).await;
     assert!(refused.is_err(), "{refused:?}");
     assert!(nodes[0].get("k").eventual().await.unwrap().is_none());
-    assert_eq!(nodes[2].get("k").await.unwrap().unwrap().text(), Some("new"));
+    assert_eq!(
+        nodes[2].get("k").await.unwrap().as_ref().unwrap().text(),
+        Some("new")
+    );
     futures::future::join_all(nodes.iter().map(Concord::shutdown)).await;
 }
 
