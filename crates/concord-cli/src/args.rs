@@ -43,7 +43,9 @@ mod user;
 mod watch;
 
 pub(crate) use self::access::{AclCommand, CanIArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand};
-pub(crate) use self::audit::{AuditCommand, AuditDirArgs, AuditFilterArgs, AuditQueryArgs, AuditVerifyArgs};
+pub(crate) use self::audit::{
+    AuditCommand, AuditDirArgs, AuditExportArgs, AuditFilterArgs, AuditQueryArgs, AuditVerifyArgs,
+};
 pub(crate) use self::backup::{
     BackupCommand, CleanupArgs, CreateBackupArgs, DoctorArgs, EncryptionArgs, LocalArgs, RecoverArgs,
     RestoreArgs,

@@ -253,7 +253,7 @@ async fn a_cluster_with_a_key_gives_no_plain_file_unless_the_command_asks_for_on
     node.start();
     ready(node).await;
     let as_root = |node: &Node, words: &[&str]| ok(node, &[&["--token-file", &root], words].concat());
-    as_root(node, &["role", "create", "saver", "--permissions", "admin"]);
+    as_root(node, &["role", "create", "saver", "admin"]);
     let made = as_root(
         node,
         &[
@@ -261,7 +261,7 @@ async fn a_cluster_with_a_key_gives_no_plain_file_unless_the_command_asks_for_on
         ],
     );
     let made: Value = serde_json::from_str(&made).unwrap();
-    fs::write(&admin, made["secret"].as_str().unwrap()).unwrap();
+    fs::write(&admin, made["token"].as_str().unwrap()).unwrap();
     fails(node, &["--token-file", &admin, "status"], 6, "");
     assert!(ok(node, &["--token-file", &admin, "backup", "create", "--to", &file]).contains("plain"));
     fs::remove_file(&file).unwrap();
