@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use concord_checks::ledger::Ledger;
 use concord_checks::random::Random;
-use concord_kv::{Job, Queue};
+use concord_kv::{Job, Queue, ToDoc as _};
 use tokio::time::sleep;
 
 use super::{COMPLETED_WITH, Client, Order, QUEUE};
