@@ -156,6 +156,8 @@ config! {
     bcrypt_cost: u32,
     /// The peer listener and how to find other nodes. `None`: a cluster of one without a peer listener.
     peers: Option<PeerConfig>,
+    /// Whether nodes without data may form a new, empty cluster: see [`concord_kv::Config::allow_new_cluster`].
+    allow_new_cluster: Option<bool>,
     /// How often Concord checks the certificate files for changes; at least 100 ms.
     tls_reload_interval: Duration,
     /// The default timeout of an operation; at most 10 minutes.
