@@ -24,10 +24,21 @@ const KEYWORDS: [&str; 10] = [
     "type",
 ];
 
+/// The starts of the lines after which members follow.
+const OPENERS: [&str; 7] = [
+    "pub enum ",
+    "pub trait ",
+    "pub struct ",
+    "pub mod ",
+    "mod ",
+    "impl ",
+    "impl<",
+];
+
 /// Public names. Each occurs alone, and as `OWNER::NAME` with its type or module.
 pub(super) struct Names(BTreeSet<String>);
 
-/// A type, a trait or an `impl` whose members follow.
+/// A type, a trait, a module or an `impl` whose members follow.
 struct Block<'a> {
     indent: usize,
     owner: &'a str,
@@ -62,7 +73,8 @@ impl Names {
             let indent = line.len() - code.len();
             is_in_use |= code.starts_with("pub use ");
             if is_in_use {
-                exported(code).for_each(|name| self.add(module, name));
+                let owner = blocks.last().map_or(module, |block| block.owner);
+                exported(code).for_each(|name| self.add(owner, name));
                 is_in_use = !code.ends_with(';');
                 continue;
             }
@@ -169,7 +181,7 @@ fn opened(code: &str, indent: usize) -> Option<Block<'_>> {
     if code.ends_with([';', '}']) {
         return None;
     }
-    let (kind, rest) = ["pub enum ", "pub trait ", "pub struct ", "impl ", "impl<"]
+    let (kind, rest) = OPENERS
         .into_iter()
         .find_map(|kind| Some((kind, code.strip_prefix(kind)?)))?;
     let rest = match kind {
