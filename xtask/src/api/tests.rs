@@ -84,11 +84,11 @@ fn tree(library: &str) -> Tree {
         ),
         ("docs/guide/keys.md", PAGE),
         (
-            "docs/guide/whole.md",
+            "docs/guide/service.md",
             "```rust\nuse concord_kv::Concord;\n```\n```rust\nfn main() { Concord.in_joined_blocks() }\n```\n",
         ),
         ("docs/reference/config.md", "The setting `unpromised`."),
-        ("docs/internals/notes.md", "`db.unpromised()`"),
+        ("docs/internals/pitfalls.md", "`db.unpromised()`"),
     ])
 }
 
@@ -149,7 +149,7 @@ fn each_kind_of_example_must_still_compile() {
     ];
     let broken = [
         "docs/guide/keys.md:5",
-        "docs/guide/whole.md:1",
+        "docs/guide/service.md:1",
         "crates/concord-kv/src/lib.rs:1",
         "crates/concord-kv/examples/linked.rs:1",
         "crates/concord-kv/examples/named.rs:1",
