@@ -9,10 +9,10 @@
 //!
 //! - An expression reads one record: [`Variable`] lists the parts that it sees. Evaluation has no other
 //!   input, always ends ([`EXPRESSION_STEPS_MAX`](crate::limits::EXPRESSION_STEPS_MAX)) and never panics.
-//! - There are no conversions: `"1" == 1` is false, `"1" < 1` and `1 + 1.0` are errors. Integers are exact
+//! - Text is never converted: `"1" == 1` is false, and `"1" < 1` is an error. Integers are exact
 //!   from -2^63 to 2^64 - 1. Every result outside of that range is an error, and so is a float that is not
 //!   finite. Integers and floats are compared by their exact values: `1 == 1.0`,
-//!   `9007199254740993 != 9007199254740992.0`.
+//!   `9007199254740993 != 9007199254740992.0`. [`Arithmetic`] says what `1 + 1.0` is.
 //! - Missing is not null. The error [`EvaluationError::Missing`] results from a missing field, a field of a
 //!   value that is not an object, and an item beyond the end of a list. `has(value.a.b)` turns this error
 //!   into false, at whatever step something was missing.
@@ -151,7 +151,7 @@ pub enum Binary {
     GreaterOrEqual,
     /// `a in b`: whether `a` is an item of a list or the name of a field.
     In,
-    /// `a + b` for numbers of the same kind, strings or bytes.
+    /// `a + b` for numbers, strings or bytes.
     Add,
     /// `a - b`
     Subtract,
@@ -167,6 +167,26 @@ pub enum Binary {
     EndsWith,
     /// `a.contains(b)` for strings.
     Contains,
+}
+
+/// What `+`, `-`, `*` and `/` do with an integer and a float.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arithmetic {
+    /// They fail. This is the rule before machine version 11.
+    SameKind,
+    /// They take the float that is nearest to the integer.
+    Mixed,
+}
+
+impl Arithmetic {
+    /// Returns the rule of a machine version.
+    pub(crate) fn of(machine: MachineVersion) -> Self {
+        if machine >= MachineVersion::ELEVENTH {
+            Self::Mixed
+        } else {
+            Self::SameKind
+        }
+    }
 }
 
 /// Why a tree is not a valid expression.
@@ -236,6 +256,7 @@ pub struct Scope<'a> {
     now: Timestamp,
     /// Whether JSON text can begin with [`MARK`].
     skips_mark: bool,
+    arithmetic: Arithmetic,
 }
 
 impl<'a> Scope<'a> {
@@ -254,6 +275,7 @@ impl<'a> Scope<'a> {
             lease: record.lease(),
             now,
             skips_mark: true,
+            arithmetic: Arithmetic::Mixed,
         }
     }
 
@@ -272,12 +294,21 @@ impl<'a> Scope<'a> {
             lease: record.lease,
             now,
             skips_mark: true,
+            arithmetic: Arithmetic::Mixed,
         }
     }
 
     /// I24: returns the scope in which expressions have the meaning of a machine version.
     pub(crate) fn in_version(mut self, machine: MachineVersion) -> Self {
         (self.skips_mark, self.parsed) = (machine >= MachineVersion::SIXTH, OnceCell::new());
+        self.with_arithmetic(Arithmetic::of(machine))
+    }
+
+    /// Returns the scope with this rule instead of the newest one. A read takes
+    /// [that of its view](crate::view::ReadView::arithmetic), so that it selects the same records as a write.
+    #[must_use]
+    pub const fn with_arithmetic(mut self, arithmetic: Arithmetic) -> Self {
+        self.arithmetic = arithmetic;
         self
     }
 
@@ -460,6 +491,35 @@ impl Expr {
             Self::Unary(_, operand) => operand.reads_whole_value(),
             Self::Conditional(parts) => parts.iter().any(Self::reads_whole_value),
         }
+    }
+
+    /// Returns whether the result can depend on the rule of [`Arithmetic`]. Snapshots depend on this answer, so it is frozen.
+    pub(crate) fn has_arithmetic(&self) -> bool {
+        match self {
+            Self::Variable(_) | Self::Literal(_) => false,
+            Self::List(parts) | Self::All(parts) | Self::Any(parts) => parts.iter().any(Self::has_arithmetic),
+            Self::Binary(Binary::Add | Binary::Subtract | Binary::Multiply | Binary::Divide, ..)
+                if !self.is_text() =>
+            {
+                true
+            }
+            Self::Index(left, right) | Self::Has(left, right) | Self::Binary(_, left, right) => {
+                left.has_arithmetic() || right.has_arithmetic()
+            }
+            Self::Unary(_, operand) => operand.has_arithmetic(),
+            Self::Conditional(parts) => parts.iter().any(Self::has_arithmetic),
+        }
+    }
+
+    /// Returns true if a result is a string or bytes, whatever the record contains.
+    fn is_text(&self) -> bool {
+        if let Self::Binary(Binary::Add, left, right) = self {
+            return left.is_text() || right.is_text();
+        }
+        matches!(
+            self,
+            Self::Literal(Literal::String(_) | Literal::Bytes(_)) | Self::Variable(Variable::Key)
+        )
     }
 
     fn read_json(&mut self) {

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::expr::{BYTES_A_STEP, Expression, Scope};
+use crate::expr::{Arithmetic, BYTES_A_STEP, Expression, Scope};
 use crate::glob::Glob;
 use crate::ids::Timestamp;
 use crate::key::KeyRange;
@@ -109,8 +109,18 @@ impl Filter {
 
     /// Returns whether a record matches. Adds the steps taken to `work`.
     #[must_use]
-    pub fn holds(&self, record: &RecordRef<'_>, now: Timestamp, work: &mut u64) -> bool {
-        self.holds_as_of(MachineVersion::NEWEST, record, now, work)
+    pub fn holds(
+        &self,
+        record: &RecordRef<'_>,
+        now: Timestamp,
+        arithmetic: Arithmetic,
+        work: &mut u64,
+    ) -> bool {
+        self.holds_in(
+            record,
+            || Scope::of(record, now).with_arithmetic(arithmetic),
+            work,
+        )
     }
 
     /// I24: like [`Filter::holds`], with the meaning that expressions have in a machine version.
@@ -121,6 +131,15 @@ impl Filter {
         now: Timestamp,
         work: &mut u64,
     ) -> bool {
+        self.holds_in(record, || Scope::of(record, now).in_version(machine), work)
+    }
+
+    fn holds_in<'a>(
+        &self,
+        record: &RecordRef<'a>,
+        scope: impl FnOnce() -> Scope<'a>,
+        work: &mut u64,
+    ) -> bool {
         *work = work.saturating_add(STEPS_A_RECORD);
         self.range.contains(record.key())
             && self.tests.iter().all(|test| test.holds(record.key(), work))
@@ -128,7 +147,7 @@ impl Filter {
                 if record.stored().is_packed() {
                     charge(record.value_len(), work);
                 }
-                predicate.holds_within(&Scope::of(record, now).in_version(machine), work)
+                predicate.holds_within(&scope(), work)
             })
     }
 }

@@ -9,7 +9,7 @@
 //!   extractor that fails finds nothing.
 //! - Values are ordered: bools, numbers by their exact value, strings, bytes. Only the first
 //!   [`INDEX_VALUE_BYTES_MAX`](crate::limits::INDEX_VALUE_BYTES_MAX) bytes of a string or byte string are
-//!   indexed.
+//!   in an entry, and count for uniqueness. Lookups and queries read the rest from the record.
 //! - An index can have several fields, each also in lower case: see [`IndexDefinition::of_fields`].
 //! - An index rejects a record with more than
 //!   [`INDEX_ENTRIES_PER_RECORD_MAX`](crate::limits::INDEX_ENTRIES_PER_RECORD_MAX) values, or whose values take too
@@ -21,8 +21,10 @@ mod codec;
 mod extract;
 mod lower;
 mod shares;
+mod sorter;
 mod status;
 mod tuple;
+mod whole;
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -33,23 +35,29 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::expr::{Expression, Variable};
+use crate::expr::{Arithmetic, Expression, Variable};
 use crate::ids::Revision;
 use crate::key::{Key, KeyRange};
 use crate::limits::{INDEX_FIELDS_MAX, INDEX_NAME_BYTES_MAX, INDEX_PATH_STEPS_MAX, KEY_BYTES_MAX};
 use crate::tree::Tree;
 use crate::version::MachineVersion;
 
+#[doc(hidden)]
+pub use extract::is_cut;
 pub(crate) use extract::{
-    NULL, Strays, VALUES_END, VALUES_START, encode_field, encode_literal, is_cut, is_value, is_valued,
-    kind_bounds, scope, value_len,
+    NULL, Strays, VALUES_END, VALUES_START, encode_field, encode_literal, is_value, is_valued, kind_bounds,
+    scope, value_len,
 };
+#[doc(hidden)]
+pub use sorter::Sorter;
 #[doc(hidden)]
 pub use status::WholeStatus;
 pub(crate) use status::too_large;
 pub use status::{IndexProgress, IndexStatus};
 pub(crate) use tuple::Entries;
 pub use tuple::{IndexField, literal_of_bytes, tuple};
+pub use whole::group_start;
+pub(crate) use whole::{Wanted, group_of, may_be_cut};
 
 /// The name of an index: 1 to [`INDEX_NAME_BYTES_MAX`] bytes of UTF-8.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -246,6 +254,19 @@ impl IndexDefinition {
         &self.fields
     }
 
+    /// Returns whether the field with this number, from 0, is in lower case.
+    fn is_lower(&self, number: usize) -> bool {
+        self.fields.get(number).is_some_and(|field| field.is_lower)
+    }
+
+    /// Returns whether the entries can depend on the rule of [`Arithmetic`].
+    pub(crate) fn has_arithmetic(&self) -> bool {
+        self.extractors().any(|extractor| match extractor {
+            Extractor::Expression(expression) => expression.root().has_arithmetic(),
+            Extractor::Path(_) | Extractor::JsonPath(_) => false,
+        })
+    }
+
     /// Returns whether the values of the index are tuples.
     pub(crate) fn has_fields(&self) -> bool {
         !self.fields.is_empty()
@@ -326,6 +347,8 @@ pub(crate) struct Index {
     /// Whether the index was built by machine version 6 or later: it skips a byte order mark, and omits no value. Entries
     /// are derived from each snapshot again, so an older index keeps its rules until it is rebuilt.
     pub(crate) is_exact: bool,
+    /// Whether the index calculates, and was built before machine version 11. It keeps that rule until it is rebuilt.
+    pub(crate) has_old_arithmetic: bool,
     /// Derived: the number of records with a value and without an entry for [`Strays`].
     pub(crate) valued: usize,
     /// Derived: value, then key; see [`extract`].
@@ -375,6 +398,7 @@ impl Index {
             Fill::NotAsked
         };
         Self {
+            has_old_arithmetic: machine < MachineVersion::ELEVENTH && definition.has_arithmetic(),
             definition,
             since,
             fill,
@@ -397,6 +421,24 @@ impl Index {
                     written > self.since || upto.as_ref().is_some_and(|upto| key <= upto.as_bytes())
                 }
             }
+    }
+
+    pub(crate) const fn arithmetic(&self) -> Arithmetic {
+        if self.has_old_arithmetic {
+            Arithmetic::SameKind
+        } else {
+            Arithmetic::Mixed
+        }
+    }
+
+    /// Returns whether the index calculates, and mixes integers and floats.
+    pub(crate) fn has_mixed_arithmetic(&self) -> bool {
+        !self.has_old_arithmetic && self.definition.has_arithmetic()
+    }
+
+    /// Returns whether the index lacks values that a query finds by this rule.
+    pub(crate) fn is_outdated(&self, rule: Arithmetic) -> bool {
+        self.has_old_arithmetic && rule == Arithmetic::Mixed
     }
 
     pub(crate) fn is_filling(&self) -> bool {

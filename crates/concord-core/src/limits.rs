@@ -208,8 +208,8 @@ pub(crate) const INDEX_STEPS_MAX: u64 = 1 << 25;
 /// The maximum number of steps in the path of an index.
 pub const INDEX_PATH_STEPS_MAX: usize = 32;
 
-/// The number of bytes by which an index distinguishes strings. Longer strings with the same beginning count
-/// as one value.
+/// The number of bytes of a string that an index entry has. A unique index takes longer strings with the same beginning
+/// as one value. Lookups and queries compare the whole strings.
 pub const INDEX_VALUE_BYTES_MAX: usize = 512;
 
 /// The maximum number of values that an index stores for one record. It rejects a record with more. An index

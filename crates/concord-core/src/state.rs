@@ -35,6 +35,7 @@ use crate::changelog::ChangeLog;
 use crate::codec::DecodeError;
 use crate::codec::reader::Reader;
 use crate::codec::writer;
+use crate::expr::Arithmetic;
 use crate::ids::{LeaseId, LogIndex, Revision, Timestamp};
 use crate::index::Index;
 use crate::record::cell::{Place, stored};
@@ -144,6 +145,11 @@ impl<'a> VersionCell<'a> {
 }
 
 impl State {
+    /// Returns the rule by which expressions calculate in this machine version.
+    pub(crate) fn arithmetic(&self) -> Arithmetic {
+        Arithmetic::of(self.version.version)
+    }
+
     pub(crate) fn empty() -> Self {
         Self {
             live: Tree::new(),

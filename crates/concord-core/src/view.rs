@@ -29,6 +29,7 @@ use core::fmt;
 
 use crate::codec::reader::Reader;
 use crate::error::ErrorKind;
+use crate::expr::Arithmetic;
 use crate::ids::{LogIndex, Millis, Revision, Timestamp};
 use crate::key::KeyRange;
 use crate::record::{PinnedRecord, RecordRef};
@@ -126,6 +127,13 @@ pub enum ViewError {
         /// The requested revision.
         revision: Revision,
     },
+    /// The lookup has reached its deadline among values that the index does not tell apart.
+    #[error(
+        "lookup reached its deadline, because too many values share their first {} bytes: raise the timeout, or index a \
+         shorter value, such as a digest",
+        crate::limits::INDEX_VALUE_BYTES_MAX
+    )]
+    TooManyLongValues,
 }
 
 impl ViewError {
@@ -147,6 +155,7 @@ impl ViewError {
             Self::Corrupt(_) => ErrorKind::Corrupt,
             Self::IndexNotFound => ErrorKind::NotFound,
             Self::IndexNotReady => ErrorKind::NotReady,
+            Self::TooManyLongValues => ErrorKind::Timeout,
             Self::IndexFailed => ErrorKind::UniqueViolation,
             Self::IndexLacksRoom => ErrorKind::QuotaExceeded,
             Self::TooManyChanges { .. } | Self::IndexRecordTooLarge => ErrorKind::BatchTooLarge,
@@ -258,6 +267,12 @@ impl ReadView {
     #[must_use]
     pub fn version(&self) -> ClusterVersion {
         self.state.version
+    }
+
+    /// Returns the rule by which reads and writes calculate in the machine version of the cluster.
+    #[must_use]
+    pub fn arithmetic(&self) -> Arithmetic {
+        self.state.arithmetic()
     }
 
     /// Returns the replicated clock, which decides what has expired.

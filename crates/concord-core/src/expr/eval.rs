@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::datum::{Items, Meter};
-use super::{Binary, Datum, EvaluationError, Expr, Scope, Unary, Variable};
+use super::{Arithmetic, Binary, Datum, EvaluationError, Expr, Scope, Unary, Variable};
 use crate::document::{Finite, Integer};
 use crate::value::ValueFormat;
 
@@ -170,7 +170,7 @@ impl<'a> Run<'a> {
                 within(operation, left, right, meter)?
             }
             Binary::Add | Binary::Subtract | Binary::Multiply | Binary::Divide | Binary::Remainder => {
-                return arithmetic(operation, left, right, meter);
+                return arithmetic(operation, left, right, self.scope.arithmetic, meter);
             }
         };
         Ok(Datum::Bool(truth))
@@ -220,10 +220,22 @@ fn within(
     }
 }
 
-fn arithmetic<'a>(operation: Binary, left: &Datum<'a>, right: &Datum<'a>, meter: &mut Meter) -> Outcome<'a> {
+fn arithmetic<'a>(
+    operation: Binary,
+    left: &Datum<'a>,
+    right: &Datum<'a>,
+    rule: Arithmetic,
+    meter: &mut Meter,
+) -> Outcome<'a> {
     match (operation, left, right) {
         (_, Datum::Integer(left), Datum::Integer(right)) => integers(operation, *left, *right),
         (_, Datum::Float(left), Datum::Float(right)) => floats(operation, left.get(), right.get()),
+        (_, Datum::Integer(left), Datum::Float(right)) if rule == Arithmetic::Mixed => {
+            floats(operation, left.wide() as f64, right.get())
+        }
+        (_, Datum::Float(left), Datum::Integer(right)) if rule == Arithmetic::Mixed => {
+            floats(operation, left.get(), right.wide() as f64)
+        }
         (Binary::Add, Datum::String(left), Datum::String(right)) => {
             meter.charge_concat(left.len(), right.len())?;
             let mut text = String::with_capacity(left.len().saturating_add(right.len()));

@@ -36,6 +36,8 @@ const NO_ROOM: u8 = 5;
 const TOO_LARGE: u8 = 6;
 /// Before the progress of an exact index.
 const EXACT: u8 = 0x80;
+/// In place of [`EXACT`], if the index has arithmetic that mixes integers and floats.
+const MIXED: u8 = 0x81;
 
 impl IndexName {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -135,10 +137,19 @@ fn decode_fields(bytes: &[u8]) -> Result<Vec<IndexField>, DecodeError> {
 impl Index {
     /// Appends the index for a snapshot, without its entries, which are derived.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        self.encode_marked(if self.has_mixed_arithmetic() { MIXED } else { EXACT }, out);
+    }
+
+    /// Appends the index as handles get it: without its rule of arithmetic, which those of release 0.11.0 cannot decode.
+    pub(crate) fn encode_for_handles(&self, out: &mut Vec<u8>) {
+        self.encode_marked(EXACT, out);
+    }
+
+    fn encode_marked(&self, mark: u8, out: &mut Vec<u8>) {
         self.definition.encode(out);
         writer::number(self.since.get(), out);
         if self.is_exact {
-            out.push(EXACT);
+            out.push(mark);
         }
         match &self.fill {
             Fill::NotAsked => out.push(NOT_ASKED),
@@ -175,8 +186,8 @@ impl Index {
         let definition = Arc::new(IndexDefinition::decode(&mut reader)?);
         let since = Revision::new(reader.number()?);
         let first = reader.u8()?;
-        let is_exact = first == EXACT;
-        if definition.has_fields() && !is_exact {
+        let is_exact = matches!(first, EXACT | MIXED);
+        if definition.has_fields() && !is_exact || first == MIXED && !definition.has_arithmetic() {
             return Err(reader.error("unknown index flags"));
         }
         let fill = match if is_exact { reader.u8()? } else { first } {
@@ -204,6 +215,7 @@ impl Index {
         };
         reader.end()?;
         Ok(Self {
+            has_old_arithmetic: first != MIXED && definition.has_arithmetic(),
             definition,
             since,
             fill,

@@ -13,10 +13,11 @@
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use super::{Extractor, Index, PathStep, lower};
 use crate::document::Integer;
-use crate::expr::{Datum, EvaluationError, Literal, Meter, Scope};
+use crate::expr::{Arithmetic, Datum, EvaluationError, Literal, Meter, Scope};
 use crate::ids::Timestamp;
 use crate::limits::{INDEX_ENTRIES_PER_RECORD_MAX, INDEX_VALUE_BYTES_MAX};
 use crate::record::RecordRef;
@@ -31,6 +32,9 @@ const NUMBER: u8 = 3;
 const STRING: u8 = 4;
 const BYTES: u8 = 5;
 pub(super) const TUPLE: u8 = 16;
+
+/// The number of bytes to keep of a string that is encoded whole.
+pub(super) const WHOLE: usize = usize::MAX;
 
 /// The cost of an index entry in evaluation steps.
 const STEPS_A_VALUE: u64 = 16;
@@ -89,9 +93,20 @@ pub(crate) fn is_valued(values: &BTreeSet<Vec<u8>>) -> bool {
     values.last().is_some_and(|last| is_value(last))
 }
 
+/// Which values an extractor collects.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Detail<'a> {
+    /// All values, as entries have them.
+    #[default]
+    Entries,
+    /// The whole values that are cut to this one.
+    WholeOf(&'a [u8]),
+}
+
 /// The values that an extractor has found so far.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct Found<'a> {
+    detail: Detail<'a>,
     pub(super) values: BTreeSet<Vec<u8>>,
     is_lower: bool,
     is_object: bool,
@@ -101,7 +116,7 @@ pub(super) struct Found {
     pub(super) is_irregular: bool,
 }
 
-impl Found {
+impl Found<'_> {
     /// Returns whether these are all values of the record.
     pub(super) const fn is_whole(&self) -> bool {
         !self.is_more && !self.is_too_costly
@@ -126,6 +141,13 @@ impl Index {
     /// Returns the values of a record in its [`scope`], encoded and in order, followed by the entries for
     /// [`Strays`].
     pub(crate) fn values(&self, scope: &Scope<'_>) -> BTreeSet<Vec<u8>> {
+        if self.has_old_arithmetic {
+            return self.values_in(&scope.clone().with_arithmetic(Arithmetic::SameKind));
+        }
+        self.values_in(scope)
+    }
+
+    fn values_in(&self, scope: &Scope<'_>) -> BTreeSet<Vec<u8>> {
         let extractor = &self.definition.extractor;
         if self.is_exact {
             self.definition.values_of(scope)
@@ -155,20 +177,45 @@ impl Index {
 
 impl Extractor {
     /// Returns the sort key of a record: the smallest of its indexed values, encoded. It is empty, and so
-    /// comes first, if the record has no value.
+    /// comes first, if the record has no value. A long string is cut as in an entry.
     #[must_use]
-    pub fn sort_key(&self, record: &RecordRef<'_>) -> Vec<u8> {
-        let mut found = self.find(&scope(record), false, Meter::new);
-        found.values.pop_first().unwrap_or_default()
+    pub fn sort_key(&self, record: &RecordRef<'_>, arithmetic: Arithmetic) -> Vec<u8> {
+        self.smallest(record, arithmetic, Detail::Entries)
+            .unwrap_or_default()
+    }
+
+    /// Returns the whole value behind a sort key that is cut.
+    pub(super) fn whole_sort_key(
+        &self,
+        cut: &[u8],
+        record: &RecordRef<'_>,
+        arithmetic: Arithmetic,
+    ) -> Option<Vec<u8>> {
+        self.smallest(record, arithmetic, Detail::WholeOf(cut))
+    }
+
+    fn smallest(
+        &self,
+        record: &RecordRef<'_>,
+        arithmetic: Arithmetic,
+        detail: Detail<'_>,
+    ) -> Option<Vec<u8>> {
+        let scope = scope(record).with_arithmetic(arithmetic);
+        self.find(&scope, false, detail, Meter::new).values.pop_first()
     }
 
     fn values(&self, scope: &Scope<'_>) -> BTreeSet<Vec<u8>> {
-        self.find(scope, false, Meter::new).entries()
+        self.find(scope, false, Detail::Entries, Meter::new).entries()
     }
 
     /// Finds the values for an index that rejects what it cannot cover, and so must not give up early.
-    pub(super) fn find_exactly(&self, scope: &Scope<'_>, is_lower: bool) -> Found {
-        let found = self.find(scope, is_lower, Meter::new);
+    pub(super) fn find_exactly<'d>(
+        &self,
+        scope: &Scope<'_>,
+        is_lower: bool,
+        detail: Detail<'d>,
+    ) -> Found<'d> {
+        let found = self.find(scope, is_lower, detail, Meter::new);
         if !found.is_too_costly || found.is_more {
             return found;
         }
@@ -176,15 +223,22 @@ impl Extractor {
             // A large field can lie before the wanted one.
             ValueFormat::Document => Found {
                 is_irregular: true,
-                ..self.find(scope, is_lower, Meter::extended)
+                ..self.find(scope, is_lower, detail, Meter::extended)
             },
             ValueFormat::Text if self.reads_json() && !scope.begins_like_json() => Found::default(),
             ValueFormat::Text | ValueFormat::Binary => found,
         }
     }
 
-    fn find(&self, scope: &Scope<'_>, is_lower: bool, new_meter: fn() -> Meter) -> Found {
+    fn find<'d>(
+        &self,
+        scope: &Scope<'_>,
+        is_lower: bool,
+        detail: Detail<'d>,
+        new_meter: fn() -> Meter,
+    ) -> Found<'d> {
         let mut found = Found {
+            detail,
             is_lower,
             ..Found::default()
         };
@@ -218,7 +272,7 @@ fn follow(
     datum: &Datum<'_>,
     steps: &[PathStep],
     meter: &mut Meter,
-    found: &mut Found,
+    found: &mut Found<'_>,
 ) -> Result<(), EvaluationError> {
     match (steps.split_first(), datum) {
         (None, datum) => scalars(datum, meter, found),
@@ -240,7 +294,7 @@ fn follow(
 }
 
 /// Collects an indexable value, or the indexable items of a list.
-fn scalars(datum: &Datum<'_>, meter: &mut Meter, found: &mut Found) -> Result<(), EvaluationError> {
+fn scalars(datum: &Datum<'_>, meter: &mut Meter, found: &mut Found<'_>) -> Result<(), EvaluationError> {
     match datum {
         Datum::List(items) => items.each(meter, |item, meter| insert(item, meter, found).map(|()| true)),
         Datum::Map(_) => {
@@ -256,16 +310,23 @@ fn scalars(datum: &Datum<'_>, meter: &mut Meter, found: &mut Found) -> Result<()
     }
 }
 
-fn insert(datum: &Datum<'_>, meter: &mut Meter, found: &mut Found) -> Result<(), EvaluationError> {
+fn insert(datum: &Datum<'_>, meter: &mut Meter, found: &mut Found<'_>) -> Result<(), EvaluationError> {
     // An entry costs more than visiting an item, so that huge lists are not indexed.
     meter.charge(STEPS_A_VALUE)?;
-    if let Some(value) = encode_in_case(datum, found.is_lower) {
-        found.values.insert(value);
-        if found.values.len() > INDEX_ENTRIES_PER_RECORD_MAX {
-            // The smallest values are kept, so that the result does not depend on their positions.
-            found.values.pop_last();
-            found.is_more = true;
+    let Some(value) = encode_in_case(datum, found.is_lower, INDEX_VALUE_BYTES_MAX) else {
+        return Ok(());
+    };
+    if let Detail::WholeOf(cut) = found.detail {
+        if value == cut {
+            found.values.extend(encode_in_case(datum, found.is_lower, WHOLE));
         }
+        return Ok(());
+    }
+    found.values.insert(value);
+    if found.values.len() > INDEX_ENTRIES_PER_RECORD_MAX {
+        // The smallest values are kept, so that the result does not depend on their positions.
+        found.values.pop_last();
+        found.is_more = true;
     }
     Ok(())
 }
@@ -294,6 +355,19 @@ fn field_ends(tuple: &[u8]) -> impl Iterator<Item = Option<usize>> {
     })
 }
 
+/// Returns where the fields of an entry are. A value that is no tuple is one field.
+pub(super) fn fields_in(entry: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    let (mut start, count) = match entry {
+        [TUPLE, count, ..] => (2, *count),
+        _ => (0, 1),
+    };
+    (0..count).map_while(move |_| {
+        let field = start..start + value_len(entry.get(start..)?)?;
+        start = field.end;
+        Some(field)
+    })
+}
+
 /// Returns whether a value is a tuple with a field that is null.
 pub(super) fn has_null(value: &[u8]) -> bool {
     let mut starts = core::iter::once(2).chain(field_ends(value).flatten());
@@ -309,31 +383,38 @@ pub(crate) fn kind_bounds(encoded: &[u8]) -> Option<([u8; 1], [u8; 1])> {
 }
 
 /// Returns whether the encoded value was truncated, so that other values have the same bytes.
-pub(crate) fn is_cut(encoded: &[u8]) -> bool {
+#[must_use]
+pub fn is_cut(encoded: &[u8]) -> bool {
     matches!(encoded.first(), Some(&(STRING | BYTES))) && encoded.last() == Some(&1)
 }
 
 /// Encodes a constant for a lookup; `None` if no index can contain it.
 pub(crate) fn encode_literal(literal: &Literal) -> Option<Vec<u8>> {
-    encode(&Datum::literal(literal))
+    encode(&Datum::literal(literal), INDEX_VALUE_BYTES_MAX)
 }
 
 /// Encodes a constant as a field of a tuple.
 pub(crate) fn encode_field(literal: &Literal, is_lower: bool) -> Vec<u8> {
-    encode_in_case(&Datum::literal(literal), is_lower).unwrap_or_else(|| alloc::vec![NULL])
+    encode_field_upto(literal, is_lower, INDEX_VALUE_BYTES_MAX)
 }
 
-fn encode_in_case(datum: &Datum<'_>, is_lower: bool) -> Option<Vec<u8>> {
+/// Encodes a constant as a field of a tuple, with at most `bytes_max` bytes of a string.
+pub(super) fn encode_field_upto(literal: &Literal, is_lower: bool, bytes_max: usize) -> Vec<u8> {
+    encode_in_case(&Datum::literal(literal), is_lower, bytes_max).unwrap_or_else(|| alloc::vec![NULL])
+}
+
+fn encode_in_case(datum: &Datum<'_>, is_lower: bool, bytes_max: usize) -> Option<Vec<u8>> {
     if let (Datum::String(text), true) = (datum, is_lower) {
         return Some(string(
             STRING,
-            lower::start_of(text, INDEX_VALUE_BYTES_MAX).as_bytes(),
+            lower::start_of(text, bytes_max).as_bytes(),
+            bytes_max,
         ));
     }
-    encode(datum)
+    encode(datum, bytes_max)
 }
 
-fn encode(datum: &Datum<'_>) -> Option<Vec<u8>> {
+pub(super) fn encode(datum: &Datum<'_>, bytes_max: usize) -> Option<Vec<u8>> {
     Some(match datum {
         Datum::Bool(false) => alloc::vec![FALSE],
         Datum::Bool(true) => alloc::vec![TRUE],
@@ -347,8 +428,8 @@ fn encode(datum: &Datum<'_>) -> Option<Vec<u8>> {
             number(nearest, i32::try_from(lacking).unwrap_or_default())
         }
         Datum::Float(value) => number(value.get(), 0),
-        Datum::String(text) => string(STRING, text.as_bytes()),
-        Datum::Bytes(bytes) => string(BYTES, bytes),
+        Datum::String(text) => string(STRING, text.as_bytes(), bytes_max),
+        Datum::Bytes(bytes) => string(BYTES, bytes, bytes_max),
         Datum::Null | Datum::List(_) | Datum::Map(_) => return None,
     })
 }
@@ -370,8 +451,8 @@ fn number(nearest: f64, lacking: i32) -> Vec<u8> {
     out
 }
 
-fn string(kind: u8, bytes: &[u8]) -> Vec<u8> {
-    let kept = bytes.get(..INDEX_VALUE_BYTES_MAX).unwrap_or(bytes);
+fn string(kind: u8, bytes: &[u8], bytes_max: usize) -> Vec<u8> {
+    let kept = bytes.get(..bytes_max).unwrap_or(bytes);
     let mut out = Vec::with_capacity(kept.len().saturating_add(3));
     out.push(kind);
     for &byte in kept {

@@ -12,10 +12,12 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Bound;
 
-use super::extract::{IRREGULAR, NULL, PARTLY_KNOWN, TUPLE, encode_field};
-use super::{Extractor, IndexDefinition, VALUES_END, VALUES_START, encode_literal};
+use super::extract::{
+    Detail, IRREGULAR, NULL, PARTLY_KNOWN, TUPLE, WHOLE, encode, encode_field, encode_field_upto, is_cut,
+};
+use super::{Extractor, IndexDefinition, VALUES_END, VALUES_START};
 use crate::codec::reader::Reader;
-use crate::expr::{Literal, Scope};
+use crate::expr::{Datum, Literal, Scope};
 use crate::limits::INDEX_ENTRIES_PER_RECORD_MAX;
 use crate::tree::prefix_end;
 use crate::view::ViewError;
@@ -117,11 +119,16 @@ impl IndexDefinition {
     #[must_use]
     pub fn values_of(&self, scope: &Scope<'_>) -> BTreeSet<Vec<u8>> {
         if self.fields.is_empty() {
-            return self.extractor.find_exactly(scope, false).entries();
+            return self
+                .extractor
+                .find_exactly(scope, false, Detail::Entries)
+                .entries();
         }
         let (mut tuples, mut has_value, mut is_irregular) = (alloc::vec![self.header()], false, false);
         for field in &self.fields {
-            let mut found = field.extractor.find_exactly(scope, field.is_lower);
+            let mut found = field
+                .extractor
+                .find_exactly(scope, field.is_lower, Detail::Entries);
             if !found.is_whole() || tuples.len() * found.values.len() > INDEX_ENTRIES_PER_RECORD_MAX {
                 return [alloc::vec![PARTLY_KNOWN]].into();
             }
@@ -141,11 +148,12 @@ impl IndexDefinition {
         tuples.into_iter().collect()
     }
 
-    /// Returns the entries between the bounds of a lookup; `None` if no entry can match.
+    /// Returns the entries between the bounds of a lookup; `None` if no entry can match. Strings are cut after `bytes_max`.
     pub(crate) fn bounds(
         &self,
         from: &Bound<Literal>,
         to: &Bound<Literal>,
+        bytes_max: usize,
     ) -> Result<Option<Entries>, ViewError> {
         // Further fields and the key follow a value. A bound therefore lies before or after all of its entries.
         let behind = |value: Option<Vec<u8>>| value.and_then(|value| prefix_end(&value));
@@ -153,19 +161,19 @@ impl IndexDefinition {
             (Bound::Unbounded, Bound::Unbounded) => Some(Vec::new()),
             // Null is not less than a value.
             (Bound::Unbounded, _) => Some([&self.header()[..], &VALUES_START].concat()),
-            (Bound::Included(value), _) => self.encode_bound(value)?,
-            (Bound::Excluded(value), _) => behind(self.encode_bound(value)?),
+            (Bound::Included(value), _) => self.encode_bound(value, bytes_max)?,
+            (Bound::Excluded(value), _) => behind(self.encode_bound(value, bytes_max)?),
         };
         let end = match to {
             Bound::Unbounded => Some(VALUES_END.to_vec()),
-            Bound::Included(value) => behind(self.encode_bound(value)?),
-            Bound::Excluded(value) => self.encode_bound(value)?,
+            Bound::Included(value) => behind(self.encode_bound(value, bytes_max)?),
+            Bound::Excluded(value) => self.encode_bound(value, bytes_max)?,
         };
         Ok(start.zip(end))
     }
 
     /// Returns the start of all entries with these leading fields; `None` if the index cannot contain them.
-    fn encode_bound(&self, bound: &Literal) -> Result<Option<Vec<u8>>, ViewError> {
+    fn encode_bound(&self, bound: &Literal, bytes_max: usize) -> Result<Option<Vec<u8>>, ViewError> {
         let fields = self.fields.len().max(1);
         let several = fields_of(bound, fields);
         let given = several.as_deref().unwrap_or(core::slice::from_ref(bound));
@@ -173,12 +181,44 @@ impl IndexDefinition {
             return Err(ViewError::IndexFieldCount { fields });
         }
         if self.fields.is_empty() {
-            return Ok(given.first().and_then(encode_literal));
+            return Ok(given
+                .first()
+                .and_then(|value| encode(&Datum::literal(value), bytes_max)));
         }
         let mut encoded = self.header();
         for (value, field) in given.iter().zip(&self.fields) {
-            encoded.extend(encode_field(value, field.is_lower));
+            encoded.extend(encode_field_upto(value, field.is_lower, bytes_max));
         }
         Ok(Some(encoded))
+    }
+
+    /// Returns the number of leading fields for which both bounds have the same whole value.
+    pub(super) fn fixed_fields(&self, from: &Bound<Literal>, to: &Bound<Literal>) -> usize {
+        let whole = |number, field| encode_field_upto(field, self.is_lower(number), WHOLE);
+        let from = self.fields_of_bound(from);
+        let to = self.fields_of_bound(to);
+        let pairs = from.iter().zip(&to).enumerate();
+        pairs
+            .take_while(|(number, (from, to))| whole(*number, from) == whole(*number, to))
+            .count()
+    }
+
+    /// If a field of a bound after the `fixed` ones is cut, returns the bound that includes all entries with that start.
+    pub(super) fn widened(&self, bound: &Bound<Literal>, fixed: usize) -> Bound<Literal> {
+        let mut leading = MARK.to_vec();
+        for (number, field) in self.fields_of_bound(bound).iter().enumerate() {
+            field.encode(&mut leading);
+            if number >= fixed && is_cut(&encode_field(field, self.is_lower(number))) {
+                return Bound::Included(Literal::Bytes(leading));
+            }
+        }
+        bound.clone()
+    }
+
+    fn fields_of_bound(&self, bound: &Bound<Literal>) -> Vec<Literal> {
+        let (Bound::Included(bound) | Bound::Excluded(bound)) = bound else {
+            return Vec::new();
+        };
+        fields_of(bound, self.fields.len().max(1)).unwrap_or_else(|| alloc::vec![bound.clone()])
     }
 }

@@ -29,11 +29,12 @@ impl ReadView {
     /// record with several values has an entry for each of them; a record without a value has none.
     #[must_use]
     pub fn in_order_of(&self, extractor: &Extractor, keys: &KeyRange) -> Option<Access> {
-        let usable = self.state().indexes.iter().rev().filter(|index| {
-            matches!(index.fill, Fill::Complete)
-                && has_values_of(index, extractor)
-                && is_within(keys, index.definition.prefix())
-        });
+        let usable = self
+            .state()
+            .indexes
+            .iter()
+            .rev()
+            .filter(|index| is_usable(self.state(), index, keys) && has_values_of(index, extractor));
         let fit = |index: &&Index| {
             (
                 index.definition.extractor() == extractor,
@@ -60,7 +61,7 @@ impl ReadView {
         {
             return Vec::new();
         }
-        extractor.sort_key(record)
+        extractor.sort_key(record, self.arithmetic())
     }
 
     /// Returns whether the index of an access shows that every record under its prefix has a sort key now.
@@ -174,13 +175,20 @@ fn by_index<'a>(
     let usable = state
         .indexes
         .iter()
-        .filter(|index| matches!(index.fill, Fill::Complete) && is_within(range, index.definition.prefix()));
+        .filter(|index| is_usable(state, index, range));
     let found = usable.flat_map(|index| {
         accesses(index, conjuncts)
             .into_iter()
             .map(move |found| (index, found))
     });
     found.take(PLAN_ACCESSES_MAX)
+}
+
+/// Returns whether an index has the values that a query finds, for all of these keys.
+fn is_usable(state: &State, index: &Index, keys: &KeyRange) -> bool {
+    matches!(index.fill, Fill::Complete)
+        && !index.is_outdated(state.arithmetic())
+        && is_within(keys, index.definition.prefix())
 }
 
 /// The preference among accesses that visit the same number of records.

@@ -82,7 +82,8 @@ impl Store {
         self.state.version.version >= MachineVersion::SEVENTH
             && index.is_some_and(|index| {
                 let bytes = counted(index.entries.bytes(), index.entries.len());
-                index.is_exact && index.fill == Fill::Complete && self.room_bytes() <= bytes
+                let is_current = index.is_exact && !index.is_outdated(self.state.arithmetic());
+                is_current && index.fill == Fill::Complete && self.room_bytes() <= bytes
             })
     }
 

@@ -8,14 +8,15 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::codec::DecodeError;
+use crate::expr::Arithmetic;
 use crate::idempotency::fingerprint;
 use crate::ids::{LeaseId, Millis, Revision};
-use crate::index::{Index, IndexName, is_value, scope};
+use crate::index::{Index, IndexName, Sorter, Wanted, group_of, is_value, scope};
 use crate::key::{Key, KeyRange};
 use crate::record::cell::Header;
 use crate::record::{Record, RecordRef};
-use crate::tree::Tree;
-use crate::view::{IndexRequest, ReadView, ViewError};
+use crate::tree::{Tree, prefix_end};
+use crate::view::{Direction, IndexRequest, ReadView, ViewError};
 
 /// The further conditions and writes of a transaction. A condition that does not hold acts like a false compare.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,7 +141,7 @@ impl Index {
 
     fn to_bytes(&self) -> Bytes {
         let mut out = Vec::new();
-        self.encode(&mut out);
+        self.encode_for_handles(&mut out);
         out.into()
     }
 
@@ -166,30 +167,40 @@ impl IndexRules {
         Index::decode(bytes).map(Self)
     }
 
-    /// Returns the part of the index that a lookup asks for.
+    /// Returns whether the index calculates. Its rule is not among the bytes of these rules: see [`Self::with_arithmetic`].
+    #[must_use]
+    pub fn has_arithmetic(&self) -> bool {
+        self.0.definition.has_arithmetic()
+    }
+
+    /// Returns the rule by which the index calculates.
+    #[must_use]
+    pub const fn arithmetic(&self) -> Arithmetic {
+        self.0.arithmetic()
+    }
+
+    /// Returns these rules with the rule by which the index calculates.
+    #[must_use]
+    pub fn with_arithmetic(mut self, arithmetic: Arithmetic) -> Self {
+        self.0.has_old_arithmetic = arithmetic == Arithmetic::SameKind;
+        self
+    }
+
+    /// Returns what a lookup selects in this index.
     ///
     /// # Errors
     ///
     /// If its bounds do not fit the index.
-    pub fn part(&self, request: &IndexRequest) -> Result<KeyRange, ViewError> {
+    pub fn select(&self, request: &IndexRequest) -> Result<Selection<'_>, ViewError> {
+        let wanted = Wanted::new(&self.0, request)?;
+        let request = wanted.widened(request);
         let (start, end) = request.bounds(&self.0.definition)?.unwrap_or_default();
-        Ok(KeyRange::between(start, end))
-    }
-
-    /// Returns the entries of a record that lie in `part`. Their bytes have the order of the index.
-    #[must_use]
-    pub fn entries(&self, record: &Record, part: &KeyRange) -> Vec<Vec<u8>> {
-        let header = Header {
-            format: record.value.format(),
-            is_packed: false,
-            create_revision: record.create_revision,
-            mod_revision: record.mod_revision,
-            version: record.version,
-            expires_at: record.expires_at,
-            lease: record.lease,
-        };
-        let record = RecordRef::staged(record.key.as_bytes(), header, record.bytes());
-        self.0.entries_in(&record, part)
+        Ok(Selection {
+            index: &self.0,
+            wanted,
+            request,
+            part: KeyRange::between(start, end),
+        })
     }
 
     /// Returns the condition that a part of the index has no more than the `found` entries for these keys.
@@ -209,4 +220,92 @@ impl PartialEq for IndexRules {
     fn eq(&self, other: &Self) -> bool {
         self.0.to_bytes() == other.0.to_bytes()
     }
+}
+
+/// The entries of a lookup in a transaction. If entries are cut, they include some whose whole values do not match.
+#[derive(Debug)]
+pub struct Selection<'a> {
+    index: &'a Index,
+    wanted: Wanted<'a>,
+    request: IndexRequest,
+    part: KeyRange,
+}
+
+impl Selection<'_> {
+    /// Returns the request that reads these entries.
+    #[must_use]
+    pub const fn request(&self) -> &IndexRequest {
+        &self.request
+    }
+
+    /// Returns the entries of a record in this selection, in the order in which the request reads them.
+    #[must_use]
+    pub fn entries(&self, record: &Record) -> Vec<Vec<u8>> {
+        let mut entries = self.index.entries_in(&staged(record), &self.part);
+        if self.request.direction == Direction::Descending {
+            entries.reverse();
+        }
+        entries
+    }
+
+    /// Returns whether the lookup asks for the whole value behind an entry of a record.
+    #[must_use]
+    pub fn matches(&self, entry: &[u8], record: &Record) -> bool {
+        group_of(entry, 0).is_none() || self.wanted.whole(entry, &staged(record)).is_some()
+    }
+
+    /// Returns whether the order of two entries depends on their whole values.
+    #[must_use]
+    pub fn are_tied(&self, entry: &[u8], other: &[u8]) -> bool {
+        self.wanted
+            .group(entry)
+            .is_some_and(|group| other.starts_with(group))
+    }
+
+    /// Returns the keys of the first `limit` matches among these entries, and the part of the index that they depend on.
+    pub fn first<'r>(
+        &self,
+        entries: impl Iterator<Item = (&'r [u8], &'r Record)>,
+        limit: usize,
+    ) -> (Vec<Vec<u8>>, KeyRange) {
+        let mut sorter = Sorter::of_lookup(&self.wanted, self.request.direction, limit);
+        for (entry, record) in entries {
+            let value = entry.strip_suffix(record.key.as_bytes()).unwrap_or_default();
+            sorter.insert(value.to_vec(), staged(record));
+        }
+        let mut keys = Vec::new();
+        let mut part = self.part.clone();
+        while let Some((value, record)) = sorter.pop() {
+            keys.push(record.key().to_vec());
+            if keys.len() == limit {
+                part = part.intersection(&self.upto(&[&value, record.key()].concat()));
+            }
+        }
+        (keys, part)
+    }
+
+    /// Returns the entries up to this one in the order of the request, and all that are tied with it.
+    fn upto(&self, entry: &[u8]) -> KeyRange {
+        let group = self.wanted.group(entry);
+        match self.request.direction {
+            Direction::Ascending => {
+                let end = group.and_then(prefix_end);
+                KeyRange::between("", end.unwrap_or_else(|| [entry, &[0]].concat()))
+            }
+            Direction::Descending => KeyRange::from(group.unwrap_or(entry).to_vec()),
+        }
+    }
+}
+
+fn staged(record: &Record) -> RecordRef<'_> {
+    let header = Header {
+        format: record.value.format(),
+        is_packed: false,
+        create_revision: record.create_revision,
+        mod_revision: record.mod_revision,
+        version: record.version,
+        expires_at: record.expires_at,
+        lease: record.lease,
+    };
+    RecordRef::staged(record.key.as_bytes(), header, record.bytes())
 }

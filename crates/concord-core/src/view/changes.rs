@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{ReadView, ViewError};
 use crate::changelog;
+use crate::expr::Arithmetic;
 use crate::ids::Revision;
 use crate::key::Key;
 use crate::mutants::mutant;
@@ -79,6 +80,12 @@ impl<'a> Change<'a> {
     #[must_use]
     pub fn order(&self) -> u32 {
         self.place.order
+    }
+
+    /// Returns the rule by which a filter of this change calculates: that of its view.
+    #[must_use]
+    pub fn arithmetic(&self) -> Arithmetic {
+        self.state.arithmetic()
     }
 
     /// Returns the kind of the change.

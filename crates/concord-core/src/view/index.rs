@@ -1,22 +1,26 @@
 //! Lookups in secondary indexes: by value or range of values, in order, at one revision.
 
+mod page;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::ops::{Bound, ControlFlow};
 
-use super::{Direction, KeyFilter, ReadView, ViewError, check_page_limit};
+use super::{Direction, KeyFilter, ReadView, ViewError};
 use crate::codec::reader::Reader;
 use crate::codec::writer;
 use crate::crc32c;
 use crate::expr::Literal;
 use crate::ids::Revision;
 use crate::index::{Entries, Fill, Index, IndexDefinition, IndexName, IndexStatus, scope, tuple};
-use crate::limits::{INDEX_PAST_CHANGES_MAX, SCAN_PAGE_BYTES, SCAN_PAGE_RECORDS_MAX};
+use crate::limits::{INDEX_PAST_CHANGES_MAX, INDEX_VALUE_BYTES_MAX, SCAN_PAGE_RECORDS_MAX};
 use crate::record::cell::Place;
 use crate::record::{Record, RecordRef};
 use crate::state::{State, VersionCell, change};
 use crate::tree;
+
+use page::Filling;
 
 /// A request for one page of an index lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +93,7 @@ pub struct IndexPage {
     /// The revision of the read; the same on all pages of a lookup.
     pub revision: Revision,
     /// The records in order of their values. A record with several values in the range appears once for each
-    /// of them.
+    /// of them. Values that share an entry, because they are long and begin alike, count as the smallest one.
     pub records: Vec<Record>,
     /// The position of the next page; `None` on the last page.
     pub next: Option<IndexPosition>,
@@ -141,7 +145,7 @@ impl IndexRequest {
     /// [`ViewError::IndexFieldCount`] if a bound has more fields than the index.
     #[doc(hidden)]
     pub fn bounds(&self, definition: &IndexDefinition) -> Result<Option<Entries>, ViewError> {
-        definition.bounds(&self.from, &self.to)
+        definition.bounds(&self.from, &self.to, INDEX_VALUE_BYTES_MAX)
     }
 }
 
@@ -186,70 +190,63 @@ impl ReadView {
         request: &IndexRequest,
         filter: Option<&dyn KeyFilter>,
     ) -> Result<IndexPage, ViewError> {
-        let limit = request.limit;
-        check_page_limit(limit, SCAN_PAGE_RECORDS_MAX)?;
-        let index = self.ready_index(&request.name)?;
-        let resumed = request.after.as_ref().map(|position| position.revision);
-        let revision = resumed.or(request.revision).unwrap_or(self.revision());
-        self.check_revision(revision)?;
-        let mut page = IndexPage {
-            revision,
-            records: Vec::new(),
-            next: None,
-        };
-        let Some((start, end)) = request.bounds(&index.definition)? else {
-            return Ok(page);
-        };
-        let (mut start, mut end) = (Bound::Included(start.as_slice()), Bound::Excluded(end.as_slice()));
-        let after = request.after.as_ref().map(|position| position.entry.as_slice());
-        match (request.direction, after) {
-            (Direction::Ascending, Some(after)) if within(after, (start, end)) => {
-                start = Bound::Excluded(after)
-            }
-            (Direction::Descending, Some(after)) if within(after, (start, end)) => {
-                end = Bound::Excluded(after)
-            }
-            (_, Some(_)) => return Err(ViewError::InvalidPosition),
-            (_, None) => {}
+        self.lookup_until(request, filter, || false)
+    }
+
+    /// Like [`ReadView::lookup_shown`], with a deadline for the comparison of long values. `is_over` returns whether it has
+    /// passed.
+    ///
+    /// # Errors
+    ///
+    /// Like [`ReadView::lookup`], and [`ViewError::TooManyLongValues`].
+    pub fn lookup_until(
+        &self,
+        request: &IndexRequest,
+        filter: Option<&dyn KeyFilter>,
+        is_over: impl FnMut() -> bool,
+    ) -> Result<IndexPage, ViewError> {
+        match self.lookup_short(request, filter)? {
+            Some(page) => Ok(page),
+            None => Filling::new(self, request, filter)?.by_whole_values(is_over),
         }
-        let (mut size, mut hidden) = (0_usize, 0_usize);
-        let mut last: Option<Vec<u8>> = None;
-        let mut damage = None;
-        walk(
-            self.state(),
-            index,
-            &[(start, end)],
-            request.direction,
-            revision,
-            |entry, record| {
-                if let Some(filter) = filter.filter(|filter| !filter.shows(record.key())) {
-                    hidden += 1;
-                    if !filter.ends_page(hidden) {
-                        return ControlFlow::Continue(());
-                    }
-                    let entry = entry.to_vec();
-                    page.next = Some(IndexPosition { entry, revision });
-                    return ControlFlow::Break(());
-                }
-                if page.records.len() >= limit || size >= SCAN_PAGE_BYTES {
-                    page.next = last.take().map(|entry| IndexPosition { entry, revision });
-                    return ControlFlow::Break(());
-                }
-                size = size
-                    .saturating_add(record.key().len())
-                    .saturating_add(record.value_len());
-                damage = record.to_record().map(|record| page.records.push(record)).err();
-                if damage.is_some() {
-                    return ControlFlow::Break(());
-                }
-                // Only a full page needs the position of its last entry.
-                if page.records.len() >= limit || size >= SCAN_PAGE_BYTES {
-                    last = Some(entry.to_vec());
-                }
-                ControlFlow::Continue(())
-            },
-        )?;
-        damage.map_or(Ok(page), |damage| Err(damage.into()))
+    }
+
+    /// Like [`ReadView::lookup_shown`], but returns `None` if it has to compare long values, which can take long.
+    ///
+    /// # Errors
+    ///
+    /// Like [`ReadView::lookup`].
+    #[doc(hidden)]
+    pub fn lookup_short(
+        &self,
+        request: &IndexRequest,
+        filter: Option<&dyn KeyFilter>,
+    ) -> Result<Option<IndexPage>, ViewError> {
+        Filling::new(self, request, filter)?.by_short_entries()
+    }
+
+    /// Like [`ReadView::lookup_shown`], but selects and orders by the entries, even if they are cut. A transaction needs this,
+    /// because its commit counts entries.
+    ///
+    /// # Errors
+    ///
+    /// Like [`ReadView::lookup`].
+    #[doc(hidden)]
+    pub fn lookup_entries(
+        &self,
+        request: &IndexRequest,
+        filter: Option<&dyn KeyFilter>,
+    ) -> Result<IndexPage, ViewError> {
+        let mut filling = Filling::new(self, request, filter)?;
+        filling.add_entries(|_| false)?;
+        filling.finish()
+    }
+
+    /// Returns the indexes that were built before their arithmetic mixed integers and floats. Queries do not use them.
+    pub fn outdated_indexes(&self) -> impl Iterator<Item = &IndexName> {
+        let indexes = self.state().indexes.iter();
+        let outdated = indexes.filter(|index| index.is_outdated(self.arithmetic()));
+        outdated.map(|index| index.definition.name())
     }
 
     /// Returns an index that is ready for lookups.

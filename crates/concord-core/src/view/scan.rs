@@ -28,6 +28,17 @@ pub enum Direction {
     Descending,
 }
 
+impl Direction {
+    /// Returns the other direction.
+    #[must_use]
+    pub const fn reversed(self) -> Self {
+        match self {
+            Self::Ascending => Self::Descending,
+            Self::Descending => Self::Ascending,
+        }
+    }
+}
+
 /// What a scan returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanOutput {

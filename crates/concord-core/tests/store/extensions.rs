@@ -32,7 +32,8 @@ fn name() -> IndexName {
 fn commit(view: &ReadView) -> Request {
     let keys = KeyRange::prefix("t:");
     let rules = view.index_rules(&name(), &keys).unwrap();
-    let part = rules.part(&IndexRequest::range(name(), Bound::Unbounded, Bound::Unbounded));
+    let all = IndexRequest::range(name(), Bound::Unbounded, Bound::Unbounded);
+    let (_, part) = rules.select(&all).unwrap().first([].into_iter(), 1);
     let item = PutItem {
         key: key("n"),
         value: Value::integer(2).into(),
@@ -48,7 +49,7 @@ fn commit(view: &ReadView) -> Request {
     request.keeps_lifetime = true;
     request.extension = Some(Box::new(Extension::new(
         view.revision(),
-        vec![rules.check(keys, part.unwrap(), 0)],
+        vec![rules.check(keys, part, 0)],
         vec![(KeyRange::prefix("c:"), 0)],
         vec![key("n")],
     )));

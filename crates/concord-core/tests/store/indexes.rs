@@ -693,3 +693,22 @@ fn objects_are_no_values_of_a_unique_index() {
     assert_eq!(log.view().len(), 2);
     assert_eq!(invariants::check(&log.store), Ok(()));
 }
+
+#[test]
+fn a_snapshot_keeps_the_rule_by_which_each_index_calculates() {
+    let doubled = || {
+        let expr = Expr::Variable(Variable::Value).field("price");
+        Extractor::Expression(Expression::new(expr.with(Binary::Multiply, Expr::integer(2_i64))).unwrap())
+    };
+    let mut log = Log::new();
+    log.bytes(vec![Store::raise(MachineVersion::TENTH).unwrap()]);
+    assert!(CHANGED(&log.run(create("old", "", doubled(), false, true))));
+    log.bytes(vec![Store::raise(MachineVersion::ELEVENTH).unwrap()]);
+    assert!(CHANGED(&log.run(create("new", "", doubled(), false, true))));
+    let price = Document::Float(document::Finite::new(30.5).unwrap());
+    log.run(put("a", document(&[("price", price)])));
+    let view = restored(&log.view()).view();
+    let entries = ["old", "new"].map(|index| view.index(&name(index)).unwrap().entries);
+    assert_eq!(entries, [0, 1]);
+    assert!(view.outdated_indexes().eq([&name("old")]));
+}

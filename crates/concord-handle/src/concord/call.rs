@@ -192,6 +192,8 @@ calls! { local:
 
     40 Reads whole_indexes[plan](name: Option<IndexName>) -> Answer<Vec<WholeStatus>>
         = local.whole_indexes(plan, name);
+    41 Reads index_mixes_numbers[plan](name: IndexName, keys: KeyRange) -> bool
+        = later!(local.index_mixes_numbers(plan, name, keys));
 
     50 Reads tenant(id: String) -> Tenant
         = later!(local.tenant(&id));

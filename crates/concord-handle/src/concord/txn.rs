@@ -27,6 +27,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_core::command::{Command, Lifetime, TouchItem};
 use concord_core::ids::{LeaseId, Revision, Timestamp};
+use concord_core::index::IndexName;
 use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadPlan;
 use concord_core::record::{Record, StoredRecord};
@@ -82,6 +83,15 @@ impl Concord {
         cursor: Option<IndexCursor>,
     ) -> super::Operation<'_, Result<(IndexRules, LookupPage), Error>> {
         call::lookup_rows(self, plan, request, keys, cursor)
+    }
+
+    /// Returns whether the arithmetic of an index mixes integers and floats. The rules of [`Self::lookup_rows`] do not say.
+    pub(crate) fn index_mixes_numbers(
+        &self,
+        name: IndexName,
+        keys: KeyRange,
+    ) -> super::Operation<'_, Result<bool, Error>> {
+        call::index_mixes_numbers(self, self.read_plan(), name, keys)
     }
 }
 

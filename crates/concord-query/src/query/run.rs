@@ -1,12 +1,11 @@
 //! Runs a query on a view.
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use concord_core::expr::Scope;
 use concord_core::filter::Filter;
 use concord_core::ids::{Revision, Timestamp};
-use concord_core::index::Extractor;
+use concord_core::index::{Extractor, Sorter, group_start, is_cut};
 use concord_core::key::KeyRange;
 use concord_core::limits::SCAN_PAGE_BYTES;
 use concord_core::record::{Record, RecordRef};
@@ -189,6 +188,8 @@ pub(super) struct Run<'a, 'q> {
     bytes: usize,
     /// The position of the last returned or skipped record, where the next page continues.
     last: Option<(Vec<u8>, Vec<u8>)>,
+    /// Whether the run has moved that position.
+    has_advanced: bool,
     is_more: bool,
     is_resumable: bool,
     stopped: Option<Stop>,
@@ -206,25 +207,14 @@ enum Part<'q> {
     Unordered(&'q Extractor, &'q Access),
 }
 
-impl Part<'_> {
-    fn has(self, value: &[u8], record: &RecordRef<'_>, work: &mut u64) -> bool {
-        match self {
-            Self::Whole | Self::Unordered(..) => true,
-            Self::Ordered(extractor) => sort_key(extractor, record, work) == value,
-        }
-    }
+/// The matching records of one index value that is cut. The index has them in the order of keys, so they must be sorted.
+struct Group<'s> {
+    /// The value, while the walk is among its entries.
+    value: Option<Vec<u8>>,
+    sorter: Sorter<'s>,
 }
 
-/// Returns the value by which a record is ordered. An expression may take as much work as a predicate.
-fn sort_key(extractor: &Extractor, record: &RecordRef<'_>, work: &mut u64) -> Vec<u8> {
-    *work = work.saturating_add(STEPS_BETWEEN_LOOKS);
-    extractor.sort_key(record)
-}
-
-/// Matching records by sort value and key.
-type Sorted<'a> = BTreeMap<(Vec<u8>, Vec<u8>), RecordRef<'a>>;
-
-impl<'a, 'q> Run<'a, 'q> {
+impl<'a: 'q, 'q> Run<'a, 'q> {
     pub(super) fn new(
         asked: Asked<'a, 'q>,
         race: Option<Race<'a>>,
@@ -256,6 +246,7 @@ impl<'a, 'q> Run<'a, 'q> {
             records: Vec::new(),
             bytes: 0,
             last: None,
+            has_advanced: false,
             is_more: false,
             is_resumable: true,
             stopped: None,
@@ -287,14 +278,16 @@ impl<'a, 'q> Run<'a, 'q> {
 
     /// Scans one more record, unless the query has to stop. Returns whether the record matches.
     fn look(&mut self, key: &[u8], record: Option<&RecordRef<'a>>) -> ControlFlow<(), bool> {
-        if self.shown.is_some_and(|shown| !shown.shows(key)) {
+        if !self.shows(key) {
             return self.hide();
         }
         self.overtaken_by = self.race.as_mut().and_then(Race::ended);
         self.go_on(self.scanned >= self.query.max_scanned)?;
         self.scanned += 1;
         self.work += 1;
-        let matches = record.is_some_and(|record| self.filter.holds(record, self.now, &mut self.work));
+        let arithmetic = self.view.arithmetic();
+        let matches =
+            record.is_some_and(|record| self.filter.holds(record, self.now, arithmetic, &mut self.work));
         ControlFlow::Continue(matches)
     }
 
@@ -308,7 +301,7 @@ impl<'a, 'q> Run<'a, 'q> {
         let (Part::Unordered(extractor, by_value), Some(found)) = (part, record) else {
             return self.look(key, record);
         };
-        if self.shown.is_some_and(|shown| !shown.shows(key)) {
+        if !self.shows(key) {
             return self.hide();
         }
         self.work = self.work.saturating_add(STEPS_BETWEEN_LOOKS);
@@ -411,8 +404,7 @@ impl<'a, 'q> Run<'a, 'q> {
             if is_of_values || !all_have_values {
                 self.stream(access, part)?;
             }
-            if self.is_more || self.overtaken_by.is_some() || self.stopped.is_some() || self.damage.is_some()
-            {
+            if self.has_ended() {
                 break;
             }
             self.after = None;
@@ -420,9 +412,13 @@ impl<'a, 'q> Run<'a, 'q> {
         Ok(())
     }
 
-    /// Reads records that arrive in the order of the query.
+    /// Reads records that arrive in the order of the query, apart from those of a [`Group`].
     fn stream(&mut self, access: &Access, part: Part<'_>) -> Result<(), ViewError> {
-        let after = self.after.clone();
+        let mut group = self.first_group()?;
+        let after = match &group.value {
+            Some(value) => Some((group_start(value, self.query.direction), Vec::new())),
+            None => self.after.clone(),
+        };
         let is_by_value = matches!(self.query.order, OrderBy::Value(_));
         let walk = Walk {
             direction: self.query.direction,
@@ -434,38 +430,135 @@ impl<'a, 'q> Run<'a, 'q> {
         };
         self.each(access, walk, |run, candidate| {
             let Candidate { key, value, record } = candidate;
+            if !value.is_empty() && group.value.as_ref().is_some_and(|open| open != value) {
+                run.end_group(&mut group)?;
+            }
+            let is_in_group = is_by_value && is_cut(value);
+            if is_in_group && group.value.is_none() && run.shows(key) {
+                group.value = Some(value.to_vec());
+            }
             let hidden = run.hidden;
             let matches = run.look_in(part, key, record.as_ref())?;
             // A hidden key becomes the position only if the page ends at it, and if it has a place in the order.
-            if run.hidden > hidden && (run.may_skip || matches!(access, Access::Index(_)) && value.is_empty())
-            {
+            let is_unordered =
+                group.value.is_some() || matches!(access, Access::Index(_)) && value.is_empty();
+            if run.hidden > hidden && (run.may_skip || is_unordered) {
                 return ControlFlow::Continue(());
             }
-            if let Some(record) = record.filter(|record| matches && part.has(value, record, &mut run.work)) {
-                if run.output == Output::Count {
-                    // A cursor of the caller can begin with any number.
-                    run.counted = run.counted.saturating_add(1);
-                } else if run.skip > 0 {
-                    run.skip -= 1;
-                } else if run.is_full() {
-                    run.is_more = true;
-                    return ControlFlow::Break(());
-                } else {
-                    run.push(&record);
-                    if run.damage.is_some() {
-                        return ControlFlow::Break(());
-                    }
+            let record = record.filter(|record| matches && run.is_in(part, value, record));
+            if group.value.is_some() {
+                let counts = record.is_some_and(|record| group.sorter.insert(value.to_vec(), record));
+                // A full page only needs to know that another record follows.
+                if counts && run.is_full() {
+                    return run.take(&mut group.sorter);
                 }
+                return ControlFlow::Continue(());
             }
-            let (by_value, by_key) = run.last.get_or_insert_default();
-            by_value.clear();
-            if is_by_value && value != IndexAccess::NO_VALUE {
-                by_value.extend_from_slice(value);
+            if let Some(record) = record {
+                run.accept(&record)?;
             }
-            by_key.clear();
-            by_key.extend_from_slice(key);
+            let has_value = is_by_value && value != IndexAccess::NO_VALUE;
+            run.advance(if has_value { value } else { &[] }, key);
             ControlFlow::Continue(())
-        })
+        })?;
+        if !self.has_ended() {
+            let _: ControlFlow<()> = self.end_group(&mut group);
+        }
+        // The next request would begin at the same position, and stop in the same group.
+        if self.stopped.is_some() && group.value.is_some() && !self.has_advanced {
+            self.is_resumable = false;
+        }
+        Ok(())
+    }
+
+    /// Returns a sorter for the records after the position of the run, and the value of the group that the position is in.
+    fn first_group(&self) -> Result<Group<'q>, ViewError> {
+        let query = self.query;
+        let order = match &query.order {
+            OrderBy::Key => None,
+            OrderBy::Value(extractor) => Some(extractor),
+        };
+        // It keeps as many records as the page needs, and one more.
+        let skip = usize::try_from(self.skip).unwrap_or(usize::MAX);
+        let most = skip.saturating_add(query.limit).saturating_add(1);
+        let mut sorter = Sorter::new(order, self.view.arithmetic(), query.direction, most);
+        let Some((value, key)) = &self.after else {
+            return Ok(Group { value: None, sorter });
+        };
+        if !is_cut(value) || key.is_empty() {
+            sorter.start_after(value.clone(), key.clone());
+            return Ok(Group { value: None, sorter });
+        }
+        // A caller can make up a position, and must learn nothing about a hidden record from it.
+        if self.shows(key)
+            && let Some(record) = self.view.get_at(key, self.revision)?
+            && sorter.start_after_record(value, &record)
+        {
+            let value = Some(value.clone());
+            return Ok(Group { value, sorter });
+        }
+        // A page ends at a hidden key only before the first visible record of its group.
+        sorter.start_after(group_start(value, query.direction), Vec::new());
+        Ok(Group { value: None, sorter })
+    }
+
+    /// Takes the records of a group whose entries were all visited.
+    fn end_group(&mut self, group: &mut Group<'_>) -> ControlFlow<()> {
+        let Some(value) = group.value.take() else {
+            return ControlFlow::Continue(());
+        };
+        self.take(&mut group.sorter)?;
+        // The next page need not visit the group again.
+        self.advance(&group_start(&value, self.query.direction.reversed()), &[]);
+        ControlFlow::Continue(())
+    }
+
+    fn shows(&self, key: &[u8]) -> bool {
+        self.shown.is_none_or(|shown| shown.shows(key))
+    }
+
+    const fn has_ended(&self) -> bool {
+        self.is_more || self.overtaken_by.is_some() || self.stopped.is_some() || self.damage.is_some()
+    }
+
+    /// Returns whether a candidate with this value belongs to a part.
+    fn is_in(&mut self, part: Part<'_>, value: &[u8], record: &RecordRef<'_>) -> bool {
+        match part {
+            Part::Whole | Part::Unordered(..) => true,
+            Part::Ordered(extractor) => self.sort_key(extractor, record) == value,
+        }
+    }
+
+    /// Returns the value by which a record is ordered. An expression may take as much work as a predicate.
+    fn sort_key(&mut self, extractor: &Extractor, record: &RecordRef<'_>) -> Vec<u8> {
+        self.work = self.work.saturating_add(STEPS_BETWEEN_LOOKS);
+        extractor.sort_key(record, self.view.arithmetic())
+    }
+
+    /// Counts, skips or returns the next matching record in order. Ends the run if the page has no room for it.
+    fn accept(&mut self, record: &RecordRef<'_>) -> ControlFlow<()> {
+        if self.output == Output::Count {
+            // A cursor of the caller can begin with any number.
+            self.counted = self.counted.saturating_add(1);
+        } else if self.skip > 0 {
+            self.skip -= 1;
+        } else if self.is_full() {
+            self.is_more = true;
+        } else {
+            self.push(record);
+        }
+        if self.is_more || self.damage.is_some() {
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Moves the position at which the next page continues.
+    fn advance(&mut self, value: &[u8], key: &[u8]) {
+        let (last_value, last_key) = self.last.get_or_insert_default();
+        value.clone_into(last_value);
+        key.clone_into(last_key);
+        self.has_advanced = true;
     }
 
     /// Counts records. Their order does not matter.
@@ -488,45 +581,24 @@ impl<'a, 'q> Run<'a, 'q> {
 
     /// Sorts records that arrive in another order. Keeps only as many as the page needs, and one more.
     fn sort(&mut self, access: &Access) -> Result<(), ViewError> {
-        let skip = usize::try_from(self.skip).unwrap_or(usize::MAX);
-        let most = skip.saturating_add(self.query.limit).saturating_add(1);
-        let mut sorted = Sorted::new();
-        let is_ascending = self.query.direction == Direction::Ascending;
-        let (walk, after) = (self.whole(), self.after.clone());
-        self.each(access, walk, |run, candidate| {
+        let mut sorter = self.first_group()?.sorter;
+        let query = self.query;
+        self.each(access, self.whole(), |run, candidate| {
             let matches = run.look(candidate.key, candidate.record.as_ref())?;
             let Some(record) = candidate.record.filter(|_| matches) else {
                 return ControlFlow::Continue(());
             };
-            let value = match &run.query.order {
+            let value = match &query.order {
                 OrderBy::Key => Vec::new(),
-                OrderBy::Value(extractor) => sort_key(extractor, &record, &mut run.work),
+                OrderBy::Value(extractor) => run.sort_key(extractor, &record),
             };
-            let place = (value, record.key().to_vec());
-            let is_behind = after.as_ref().is_none_or(|after| {
-                if is_ascending {
-                    place > *after
-                } else {
-                    place < *after
-                }
-            });
-            if is_behind && run.output == Output::Count {
+            if sorter.insert(value, record) && run.output == Output::Count {
                 run.counted = run.counted.saturating_add(1);
-            } else if is_behind {
-                sorted.insert(place, record);
-                if sorted.len() > most {
-                    // The last record in order is not on this page.
-                    let _ = if is_ascending {
-                        sorted.pop_last()
-                    } else {
-                        sorted.pop_first()
-                    };
-                }
             }
             ControlFlow::Continue(())
         })?;
-        if self.stopped.is_none() {
-            self.take(sorted, is_ascending);
+        if self.stopped.is_none() && self.output != Output::Count {
+            let _: ControlFlow<()> = self.take(&mut sorter);
         }
         Ok(())
     }
@@ -536,31 +608,19 @@ impl<'a, 'q> Run<'a, 'q> {
         self.stopped.is_none() || self.is_resumable
     }
 
-    fn take(&mut self, mut sorted: Sorted<'a>, is_ascending: bool) {
-        loop {
-            let next = if is_ascending {
-                sorted.pop_first()
-            } else {
-                sorted.pop_last()
-            };
-            let Some((place, record)) = next else { return };
-            if self.skip > 0 {
-                self.skip -= 1;
-            } else if self.is_full() {
-                self.is_more = true;
-                return;
-            } else {
-                self.push(&record);
-            }
-            self.last = Some(place);
+    fn take(&mut self, sorter: &mut Sorter<'_>) -> ControlFlow<()> {
+        while let Some((value, record)) = sorter.pop() {
+            self.accept(&record)?;
+            self.advance(&value, record.key());
         }
+        ControlFlow::Continue(())
     }
 
     fn is_full(&self) -> bool {
         self.records.len() >= self.query.limit || self.bytes >= SCAN_PAGE_BYTES
     }
 
-    fn push(&mut self, record: &RecordRef<'a>) {
+    fn push(&mut self, record: &RecordRef<'_>) {
         let shown = match self.output {
             Output::Keys | Output::Count => record.to_record_without_value(),
             Output::Pairs if self.query.fields.is_empty() => match record.to_record() {
@@ -573,7 +633,8 @@ impl<'a, 'q> Run<'a, 'q> {
             Output::Pairs => {
                 // Evaluating a field may take as much work as a predicate.
                 self.work = self.work.saturating_add(STEPS_BETWEEN_LOOKS);
-                let value = match projected(&self.query.fields, &Scope::of(record, self.now), record.key()) {
+                let scope = Scope::of(record, self.now).with_arithmetic(self.view.arithmetic());
+                let value = match projected(&self.query.fields, &scope, record.key()) {
                     Ok(value) => value,
                     Err(refused) => {
                         self.damage = Some(refused.into());

@@ -5,6 +5,7 @@ mod packed;
 mod plans;
 mod properties;
 mod ways;
+mod whole_values;
 
 use concord_core::document::Document;
 use concord_core::index::{IndexDefinition, IndexName, IndexProgress};

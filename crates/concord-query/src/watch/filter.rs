@@ -253,6 +253,9 @@ impl Filter {
         } else {
             change.record()
         };
-        record.is_some_and(|record| predicate.holds_within(&Scope::of(&record, Timestamp::new(0)), work))
+        record.is_some_and(|record| {
+            let scope = Scope::of(&record, Timestamp::new(0)).with_arithmetic(change.arithmetic());
+            predicate.holds_within(&scope, work)
+        })
     }
 }

@@ -158,6 +158,8 @@ fn nothing_is_converted() {
             "false",
         ),
         ("'1' != 1", "true"),
+        ("1 + 1.5 == 2.5 && 1.5 - 1 == 0.5 && 3 * 0.5 == 1.5", "true"),
+        ("7 / 2.0 == 3.5 && 7.0 / 2 == 3.5 && 7 / 2 == 3", "true"),
         (
             "value.list == [1, null, 'x'] && [1.0, null, 'x'] == value.list",
             "true",
@@ -174,7 +176,7 @@ fn nothing_is_converted() {
         EvaluationError::Kind,
         &[
             "'30' < value.age",
-            "1 + 1.0",
+            "3 % 2.0",
             "'a' + 1",
             "null < 1",
             "value.list < value.list",

@@ -3,6 +3,7 @@
 //! Left out, because they differ by design: integers beyond 64 signed bits (one kind here, two there), the
 //! sum of two lists (not here), `has` where a step before the last is missing (false here, an
 //! error there), division of floats by zero (an error here), floats beside integers beyond 2^53 (exact here).
+//! CEL does not mix integers and floats in arithmetic, so the comparison uses the rule that does not either.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -147,9 +148,10 @@ fn text() -> impl Strategy<Value = String> {
 fn both(text: &str) -> Option<(Option<String>, Option<String>)> {
     let document = document();
     let record: Record = meaning::record(Value::document(&document).unwrap());
-    let ours = parse(text)
-        .unwrap()
-        .evaluate(&Scope::of_record(&record, Timestamp::new(0)));
+    let ours = parse(text).unwrap().evaluate(
+        &Scope::of_record(&record, Timestamp::new(0))
+            .with_arithmetic(concord_core::expr::Arithmetic::SameKind),
+    );
 
     static ENV: LazyLock<Env> = LazyLock::new(Env::stdlib);
     let program = ENV.compile(text).unwrap();

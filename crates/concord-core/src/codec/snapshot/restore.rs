@@ -450,6 +450,9 @@ impl StoreRestorer {
         if index.is_exact && self.state.version.version < MachineVersion::SIXTH {
             return Err(malformed("unknown index progress"));
         }
+        if index.has_mixed_arithmetic() && self.state.version.version < MachineVersion::ELEVENTH {
+            return Err(malformed("unknown index progress"));
+        }
         if index.since > self.state.revision {
             return Err(malformed("index is newer than the snapshot"));
         }

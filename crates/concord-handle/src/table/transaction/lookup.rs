@@ -6,18 +6,20 @@ use std::collections::BTreeMap;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
 
+use concord_core::expr::Arithmetic;
 use concord_core::ids::Revision;
 use concord_core::key::{Key, KeyRange};
 use concord_core::record::Record;
-use concord_core::txn::extension::IndexRules;
+use concord_core::txn::extension::{IndexRules, Selection};
 use concord_core::value::Value;
-use concord_core::view::{Direction, IndexRequest};
+use concord_core::view::IndexRequest;
+use concord_query::IndexCursor;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::state::{Change, State, within};
 use super::{Tx, typed_rows};
-use crate::concord::{IndexValue, Lookup, Operation};
+use crate::concord::{IndexValue, Lookup, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
 use crate::limits::SCAN_PAGE_DEFAULT;
 use crate::table::{AnyTable, Id};
@@ -68,37 +70,74 @@ impl Tx {
             return Ok(Vec::new());
         }
         self.read_written(&search.keys, Change::is_add).await?;
-        let (mut stored, mut cursor, mut first_rules) = (Vec::new(), None, None);
         let written = within(&self.state.lock().writes, &search.keys).count();
         search.request.limit = search.limit.saturating_add(written).min(SCAN_PAGE_DEFAULT);
+        let (rules, mut page) = self.read_entries(&search.request, &search.keys, None).await?;
+        let own_rules = self.with_arithmetic(rules.clone(), &search).await?;
+        let selection = own_rules.select(&search.request)?;
+        let mut request = selection.request().clone();
+        let mut page_rules = rules.clone();
+        // Only the rules tell which bounds are cut, and those have to be wider.
+        if request != search.request {
+            (page_rules, page) = self.read_entries(&request, &search.keys, None).await?;
+        }
+        let mut stored = Stored::default();
         loop {
-            let read = |plan, revision: Option<Revision>| {
-                let mut request = search.request.clone();
-                request.revision = revision.filter(|_| cursor.is_none());
-                self.concord
-                    .lookup_rows(plan, request, search.keys.clone(), cursor.clone())
-            };
-            let (rules, page) = self
-                .at_revision(read, |(_, page)| page.revision)
-                .await
-                .map_err(explained)?;
-            if *first_rules.get_or_insert_with(|| rules.clone()) != rules {
-                let message = format!("index `{}` was rebuilt during the lookup", search.request.name);
+            if page_rules != rules {
+                let message = format!("index `{}` was rebuilt during the lookup", request.name);
                 return Err(Error::new(ErrorKind::NotReady, message));
             }
-            stored.extend(page.records);
-            let mut state = self.state.lock();
-            let kept = stored.iter().filter(|record| !state.replaces(&record.key));
-            if page.cursor.is_none() || kept.count() >= search.limit {
-                return search.merge(&mut state, &rules, stored);
+            stored.extend(&selection, page.records);
+            {
+                let mut state = self.state.lock();
+                if page.cursor.is_none() || stored.settled_matches(&selection, &state) >= search.limit {
+                    return search.merge(&mut state, &rules, &selection, &stored);
+                }
+                state.check_reads(stored.read.len())?;
             }
-            state.check_reads(stored.len())?;
-            if stored.iter().map(|record| record.bytes().len()).sum::<usize>() > search.bytes_max {
+            if stored.bytes > search.bytes_max {
                 let message = format!("the lookup finds over {} bytes: narrow it", search.bytes_max);
                 return Err(Error::new(ErrorKind::BatchTooLarge, message));
             }
             // The pages can be full of the rows of other tables.
-            (cursor, search.request.limit) = (page.cursor, (search.request.limit * 4).min(SCAN_PAGE_DEFAULT));
+            request.limit = (request.limit * 4).min(SCAN_PAGE_DEFAULT);
+            (page_rules, page) = self.read_entries(&request, &search.keys, page.cursor).await?;
+        }
+    }
+
+    /// Reads one page at the revision of the transaction. It has a record for each entry, even if the entry is cut.
+    async fn read_entries(
+        &self,
+        request: &IndexRequest,
+        keys: &KeyRange,
+        cursor: Option<IndexCursor>,
+    ) -> Result<(IndexRules, LookupPage), Error> {
+        let read = |plan, revision: Option<Revision>| {
+            let mut request = request.clone();
+            request.revision = revision.filter(|_| cursor.is_none());
+            self.concord
+                .lookup_rows(plan, request, keys.clone(), cursor.clone())
+        };
+        self.at_revision(read, |(_, page)| page.revision)
+            .await
+            .map_err(explained)
+    }
+
+    /// Completes the rules of an index that calculates.
+    async fn with_arithmetic(&self, rules: IndexRules, search: &Search) -> Result<IndexRules, Error> {
+        if !rules.has_arithmetic() {
+            return Ok(rules);
+        }
+        let name = search.request.name.clone();
+        let asked = self.concord.index_mixes_numbers(name, search.keys.clone()).await;
+        match asked {
+            Ok(true) => Ok(rules.with_arithmetic(Arithmetic::Mixed)),
+            Ok(false) => Ok(rules.with_arithmetic(Arithmetic::SameKind)),
+            // A server that does not know the call has no other rule.
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                Ok(rules.with_arithmetic(Arithmetic::SameKind))
+            }
+            Err(error) => Err(error),
         }
     }
 }
@@ -119,6 +158,51 @@ pub(super) struct Search {
     pub(super) bytes_max: usize,
 }
 
+/// The stored rows that a lookup has read.
+#[derive(Default)]
+struct Stored {
+    rows: BTreeMap<Key, Row>,
+    /// The entries that were read, in order: each with its key, and whether its whole value matches.
+    read: Vec<(Vec<u8>, Key, bool)>,
+    bytes: usize,
+}
+
+struct Row {
+    record: Record,
+    entries: Vec<Vec<u8>>,
+    /// The number of its entries that were read.
+    read: usize,
+}
+
+impl Stored {
+    /// Adds a page, which has a record once for each of its entries.
+    fn extend(&mut self, selection: &Selection<'_>, page: Vec<Record>) {
+        for record in page {
+            self.bytes = self.bytes.saturating_add(record.bytes().len());
+            let row = self.rows.entry(record.key.clone()).or_insert_with(|| Row {
+                entries: selection.entries(&record),
+                record,
+                read: 0,
+            });
+            let entry = row.entries.get(row.read).cloned().unwrap_or_default();
+            let matches = selection.matches(&entry, &row.record);
+            self.read.push((entry, row.record.key.clone(), matches));
+            row.read += 1;
+        }
+    }
+
+    /// Counts the matches that the transaction keeps, and that no unread entry can precede.
+    fn settled_matches(&self, selection: &Selection<'_>, state: &State) -> usize {
+        let Some((last, ..)) = self.read.last() else {
+            return 0;
+        };
+        let settled = self.read.iter().filter(|(entry, key, matches)| {
+            *matches && !state.replaces(key) && !selection.are_tied(last, entry)
+        });
+        settled.count()
+    }
+}
+
 impl Search {
     /// Returns the result, and records what the commit has to check. `stored` has the first matches of the store: all of
     /// them, or enough to reach the limit.
@@ -126,47 +210,37 @@ impl Search {
         &self,
         state: &mut State,
         rules: &IndexRules,
-        stored: Vec<Record>,
+        selection: &Selection<'_>,
+        stored: &Stored,
     ) -> Result<Vec<(Key, Value)>, Error> {
-        let mut part = rules.part(&self.request)?;
-        let stored: BTreeMap<Key, Record> = stored
-            .into_iter()
-            .map(|record| (record.key.clone(), record))
-            .collect();
-        let stored: Vec<_> = stored
-            .into_values()
-            .map(|record| (rules.entries(&record, &part), record))
-            .collect();
         let own: Vec<_> = own_records(state, &self.keys)
-            .map(|record| (rules.entries(&record, &part), record))
+            .map(|record| (selection.entries(&record), record))
             .collect();
-        let kept = stored.iter().filter(|(_, record)| !state.replaces(&record.key));
-        let mut rows: Vec<(&Vec<u8>, &Record)> = kept
-            .chain(&own)
-            .flat_map(|(entries, record)| entries.iter().map(move |entry| (entry, record)))
+        let kept = stored
+            .rows
+            .values()
+            .filter(|row| !state.replaces(&row.record.key));
+        let visible: BTreeMap<&[u8], (&Vec<Vec<u8>>, &Record)> = kept
+            .map(|row| (&row.entries, &row.record))
+            .chain(own.iter().map(|(entries, record)| (entries, record)))
+            .map(|(entries, record)| (record.key.as_bytes(), (entries, record)))
             .collect();
-        rows.sort_unstable_by_key(|(entry, _)| *entry);
-        if self.request.direction == Direction::Descending {
-            rows.reverse();
-        }
-        rows.truncate(self.limit);
-        if let Some((last, _)) = rows.last().filter(|_| rows.len() == self.limit) {
-            part = part.intersection(&match self.request.direction {
-                Direction::Ascending => KeyRange::between("", [last.as_slice(), &[0]].concat()),
-                Direction::Descending => KeyRange::from(last.to_vec()),
-            });
-        }
+        let entries = visible
+            .values()
+            .flat_map(|(entries, record)| entries.iter().map(|entry| (entry.as_slice(), *record)));
+        let (keys, part) = selection.first(entries, self.limit);
+        // The commit counts entries, so it depends on the rows whose entries match but whose whole values do not.
         let mut found = 0;
-        for (entries, record) in &stored {
-            let count = entries.iter().filter(|entry| part.contains(entry)).count();
+        for row in stored.rows.values() {
+            let count = row.entries.iter().filter(|entry| part.contains(entry)).count();
             if count > 0 {
-                state.observe(record.key.clone(), Some(record.clone()))?;
+                state.observe(row.record.key.clone(), Some(row.record.clone()))?;
             }
             found += count as u64;
         }
         state.add_lookup(rules.check(self.keys.clone(), part, found));
+        let rows = keys.iter().filter_map(|key| visible.get(key.as_slice()));
         Ok(rows
-            .into_iter()
             .map(|(_, record)| (record.key.clone(), record.value.clone()))
             .collect())
     }

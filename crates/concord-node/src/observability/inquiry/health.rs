@@ -265,6 +265,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         compacted_ms_ago: disks::compacted_ms_ago(&state.view, service.backups().clock.now()),
         log_bytes: service.node().log_files_bytes(),
         indexes: Store::has_data(&state.view).then(|| state.view.indexes().collect()),
+        outdated_indexes: state.view.outdated_indexes().cloned().collect(),
         names_indexes,
         members: Vec::new(),
         trials: Vec::new(),

@@ -198,7 +198,9 @@ impl Asked {
                 && glob.as_ref().is_none_or(|glob| glob.matches(key.as_bytes()))
                 && pattern.as_ref().is_none_or(|pattern| pattern.is_match(key));
             if matches {
-                let value = order.as_ref().map(|order| order.sort_key(&record));
+                let value = order
+                    .as_ref()
+                    .map(|order| order.sort_key(&record, view.arithmetic()));
                 found.insert((value, key.to_owned()), ());
             }
         }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use concord_auth::Read;
 use concord_core::index::{IndexName, IndexStatus, WholeStatus};
 use concord_core::options::ReadPlan;
-use concord_core::view::{IndexRequest, ViewError};
+use concord_core::view::{IndexPage, IndexRequest, ViewError};
 use concord_node::not_found::Named;
 use concord_node::room;
 use concord_node::service::AuthorizedView;
@@ -71,7 +71,10 @@ impl Local {
                 .service()
                 .view_if_ready(self.caller(), &of_index(&request.name), &plan)
         {
-            return Operation::ready(seen.and_then(|seen| page(&seen, &request, keys_only)));
+            let short = seen.and_then(|seen| short_page(&seen, &request, keys_only).transpose());
+            if let Some(page) = short.transpose() {
+                return Operation::ready(page);
+            }
         }
         Operation::waiting(async move {
             let deadline = tokio::time::Instant::now() + plan.timeout;
@@ -79,13 +82,20 @@ impl Local {
             if !keys_only {
                 room::enter(limits::PAGE_ROOM_BYTES).await?;
             }
-            if !is_long && seen.filter().is_none() {
-                return page(&seen, &request, keys_only);
+            if !is_long
+                && seen.filter().is_none()
+                && let Some(page) = short_page(&seen, &request, keys_only)
+            {
+                return page;
             }
             let request = continued(request, cursor, &seen)?;
-            self.running()
-                .searching(seen.search(deadline), move || page(&seen, &request, keys_only))
-                .await?
+            let search = seen.search(deadline);
+            let is_over = move || tokio::time::Instant::now() >= deadline;
+            let read = move || {
+                let found = seen.view().lookup_until(&request, seen.filter(), is_over);
+                page(&seen, &request, found, keys_only)
+            };
+            self.running().searching(search, read).await?
         })
     }
 }
@@ -128,21 +138,29 @@ fn of_index(name: &IndexName) -> Read<'_> {
     Read::Lookup(name.as_str())
 }
 
-pub(super) fn page(
+/// Returns `None` if the lookup has to compare long values, which may take long too.
+fn short_page(
     seen: &AuthorizedView,
     request: &IndexRequest,
     keys_only: bool,
+) -> Option<Result<LookupPage, Error>> {
+    let found = seen.view().lookup_short(request, seen.filter()).transpose()?;
+    Some(page(seen, request, found, keys_only))
+}
+
+pub(super) fn page(
+    seen: &AuthorizedView,
+    request: &IndexRequest,
+    found: Result<IndexPage, ViewError>,
+    keys_only: bool,
 ) -> Result<LookupPage, Error> {
-    let page = seen
-        .view()
-        .lookup_shown(request, seen.filter())
-        .map_err(|error| {
-            if error == ViewError::IndexNotFound {
-                Named::index(request.name.as_str()).not_found()
-            } else {
-                error.into()
-            }
-        })?;
+    let page = found.map_err(|error| {
+        if error == ViewError::IndexNotFound {
+            Named::index(request.name.as_str()).not_found()
+        } else {
+            error.into()
+        }
+    })?;
     let mut records = page.records;
     if keys_only {
         for record in &mut records {

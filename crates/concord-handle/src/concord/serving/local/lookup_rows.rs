@@ -1,12 +1,15 @@
 //! Answers a lookup of a transaction.
 
 use concord_auth::Read;
+use concord_core::expr::Arithmetic;
+use concord_core::index::IndexName;
 use concord_core::key::KeyRange;
 use concord_core::options::ReadPlan;
 use concord_core::txn::Keys;
 use concord_core::txn::extension::IndexRules;
 use concord_core::view::IndexRequest;
 use concord_node::room;
+use concord_node::service::AuthorizedView;
 use concord_query::IndexCursor;
 
 use super::Local;
@@ -28,10 +31,7 @@ impl Local {
         let deadline = tokio::time::Instant::now() + plan.timeout;
         let whole = [Keys::Range(keys.clone())];
         let seen = self.view(whole, |whole| Read::Whole(whole), &plan).await?;
-        let rules = seen.view().index_rules(&request.name, &keys).ok_or_else(|| {
-            let message = format!("no index `{}` covers this table", request.name);
-            Error::new(ErrorKind::NotFound, message)
-        })?;
+        let rules = rules(&seen, &request.name, &keys)?;
         room::enter(limits::PAGE_ROOM_BYTES).await?;
         let request = continued(request, cursor, &seen)?;
         // Other reads may take long enough to delay other tasks of the runtime.
@@ -42,7 +42,14 @@ impl Local {
                 .is_none_or(|revision| revision == seen.view().revision())
             && seen.filter().is_none();
         let search = seen.search(deadline);
-        let read = move || page(&seen, &request, false);
+        let read = move || {
+            page(
+                &seen,
+                &request,
+                seen.view().lookup_entries(&request, seen.filter()),
+                false,
+            )
+        };
         let mut page = match is_short {
             true => read()?,
             false => self.running().searching(search, read).await??,
@@ -50,4 +57,25 @@ impl Local {
         page.records.retain(|record| keys.contains(record.key.as_bytes()));
         Ok((rules, page))
     }
+
+    pub(in crate::concord) async fn index_mixes_numbers(
+        &self,
+        plan: ReadPlan,
+        name: IndexName,
+        keys: KeyRange,
+    ) -> Result<bool, Error> {
+        let whole = [Keys::Range(keys.clone())];
+        let seen = self.view(whole, |whole| Read::Whole(whole), &plan).await?;
+        Ok(rules(&seen, &name, &keys)?.arithmetic() == Arithmetic::Mixed)
+    }
+}
+
+fn rules(seen: &AuthorizedView, name: &IndexName, keys: &KeyRange) -> Result<IndexRules, Error> {
+    let rules = seen.view().index_rules(name, keys);
+    rules.ok_or_else(|| {
+        Error::new(
+            ErrorKind::NotFound,
+            format!("no index `{name}` covers this table"),
+        )
+    })
 }

@@ -186,3 +186,74 @@ async fn hidden_keys_are_neither_found_nor_a_conflict() {
     assert_eq!(counting.await.unwrap_err().code(), "forbidden");
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_lookup_of_long_values_compares_them_whole_and_commits() {
+    let (db, _) = open().await;
+    let pages = db.table::<String>("page:");
+    pages.ensure_index("own-url", "value").await.unwrap();
+    db.ensure_index("shared-url", "value").await.unwrap();
+    let url = |end: &str| "x".repeat(600) + end;
+    for (id, end) in [("1", "d"), ("2", "b"), ("3", "c"), ("4", "a")] {
+        pages.put(id, &url(end)).await.unwrap();
+    }
+    let ids = |rows: Vec<(String, String)>| rows.into_iter().map(|(id, _)| id).collect::<String>();
+    for index in ["own-url", "shared-url"] {
+        let attempts = AtomicU32::new(0);
+        let done = db.transaction(async |tx| {
+            assert_eq!(attempts.fetch_add(1, Ordering::Relaxed), 0);
+            let lookup = || tx.lookup(&pages, index);
+            assert_eq!(ids(lookup().equal(url("c")).limit(1).await?), "3");
+            assert_eq!(ids(lookup().equal(url("none")).await?), "");
+            assert_eq!(ids(lookup().limit(1).await?), "4");
+            assert_eq!(ids(lookup().before(url("d")).descending().limit(2).await?), "32");
+            tx.put(&pages, "0", &url("bb"))?;
+            assert_eq!(ids(lookup().after(url("a")).await?), "2031");
+            tx.delete(&pages, "0")?;
+            tx.put(&db.table("b:"), "result", &true)
+        });
+        done.await.unwrap();
+
+        // The new row has the last key, but the first value.
+        let attempts = AtomicU32::new(0);
+        let first = db.transaction(async |tx| {
+            let first = ids(tx.lookup(&pages, index).limit(1).await?);
+            if attempts.fetch_add(1, Ordering::Relaxed) == 0 {
+                pages.put("9", &url("")).await?;
+            }
+            tx.put(&db.table("b:"), "result", &true).map(|()| first)
+        });
+        assert_eq!(first.await.unwrap(), "9");
+        pages.delete("9").await.unwrap();
+    }
+    let found = db.lookup("own-url").equal(url("b")).await.unwrap();
+    assert!(
+        found
+            .records
+            .iter()
+            .map(|record| record.key.to_string())
+            .eq(["page:2"])
+    );
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_lookup_in_an_index_that_mixes_numbers_commits() {
+    let (db, _) = open().await;
+    let prices = db.table::<f64>("price:");
+    prices.ensure_index("doubled", "value * 2").await.unwrap();
+    prices.put("stored", &30.5).await.unwrap();
+    let found = db.transaction(async |tx| {
+        tx.put(&prices, "own", &0.25)?;
+        tx.lookup(&prices, "doubled").await
+    });
+    assert!(
+        found
+            .await
+            .unwrap()
+            .iter()
+            .map(|(id, _)| id)
+            .eq(["own", "stored"])
+    );
+    db.shutdown().await.unwrap();
+}

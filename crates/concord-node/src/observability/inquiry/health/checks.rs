@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
-use concord_core::index::IndexStatus;
+use concord_core::index::{IndexName, IndexStatus};
 use concord_query::duration;
 use concord_raft::MemberStatus;
 use concord_raft::inquiry::InquiryError;
@@ -58,6 +58,8 @@ pub(super) struct Cluster {
     pub(super) indexes: Option<Vec<IndexStatus>>,
     /// Whether the caller may see their names.
     pub(super) names_indexes: bool,
+    /// The indexes whose arithmetic does not mix integers and fractions, although that of the cluster does.
+    pub(super) outdated_indexes: Vec<IndexName>,
     pub(super) clocks: Vec<(MemberStatus, Clocks)>,
     /// The members whose syncs are slow, each with the time of one sync.
     pub(super) slow_syncs_ms: Vec<(MemberStatus, u64)>,

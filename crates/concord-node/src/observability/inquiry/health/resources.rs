@@ -196,7 +196,29 @@ impl Cluster {
                 "find them with `concord index list`, and run `concord index reindex`",
             );
         }
+        self.old_arithmetic(check);
         check.or_ok("no index has failed".to_owned());
+    }
+
+    fn old_arithmetic(&self, check: &mut Check) {
+        let mut outdated = self.outdated_indexes.iter();
+        for name in outdated
+            .by_ref()
+            .take(if self.names_indexes { INDEXES_NAMED_MAX } else { 0 })
+        {
+            let message = format!(
+                "the index {name} omits records whose arithmetic mixes integers and fractions, so queries do not use it"
+            );
+            check.add(Warning, message, &format!("run `concord index reindex {name}`"));
+        }
+        if let unnamed @ 1.. = outdated.count() {
+            let message = format!("indexes with old arithmetic that are not named here: {unnamed}");
+            check.add(
+                Warning,
+                message,
+                "run `concord health` as an administrator, and rebuild those that it names",
+            );
+        }
     }
 
     pub(super) fn alarms(&self, check: &mut Check) {

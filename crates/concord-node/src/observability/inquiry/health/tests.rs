@@ -40,6 +40,7 @@ fn healthy() -> Cluster {
         trials: (1..=4).map(|id| (member(id).0, Ok(trials.clone()))).collect(),
         indexes: Some(Vec::new()),
         names_indexes: true,
+        outdated_indexes: Vec::new(),
         clocks: (1..=4).map(|id| (member(id).0, Clocks::default())).collect(),
         slow_syncs_ms: Vec::new(),
         requires_tokens: Vec::new(),
@@ -95,6 +96,19 @@ fn only_most_of_all_voters_decide_which_state_is_right() {
             .map(|id| ("state", if *id < 4 { Degraded } else { Warning }, *id));
         let found = problems(|cluster| cluster.comparison = Some(compared(checksums)));
         assert_eq!(found, expected.collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn an_index_with_old_arithmetic_is_a_warning_that_names_it_to_an_administrator() {
+    for names_indexes in [true, false] {
+        let mut cluster = healthy();
+        cluster.names_indexes = names_indexes;
+        cluster.outdated_indexes = vec![concord_core::index::IndexName::new("doubled").unwrap()];
+        let findings = cluster.findings();
+        let found = findings.iter().find(|found| found.check == "indexes").unwrap();
+        assert_eq!(found.level, Warning);
+        assert_eq!(found.message.contains("doubled"), names_indexes);
     }
 }
 
