@@ -11,6 +11,7 @@ import pytest
 from processes import PATIENCE, background, frozen, in_parallel, kill_program, program_of, wait_for
 
 import concord_kv
+from concord_kv._operations import locks
 
 
 def token_of(lock):
@@ -48,6 +49,20 @@ def test_renewals_keep_a_holder_and_do_not_promote_a_waiter(db):
         db.put("timer", 0, ttl=9)
         wait_for(lambda: db.record("timer") is None)
         assert lock.is_held() and not waiter.done()
+    assert waiter.result(PATIENCE) == position
+
+
+def test_a_waiter_keeps_its_position_between_its_polls(db, monkeypatch):
+    polls = []
+    ask = locks.Acquisition._ask
+    monkeypatch.setattr(locks, "POLL_SECONDS_MAX", 0.01)
+    monkeypatch.setattr(locks.Acquisition, "_ask", lambda *arguments: polls.append(1) or ask(*arguments))
+    with db.lock("report", ttl=PATIENCE):
+        waiter = background(token_of, db.lock("report", ttl=PATIENCE))
+        wait_for(lambda: len(db.scan("lock:")) == 2)
+        position = max(record.mod_revision for record in db.scan("lock:"))
+        seen = len(polls)
+        wait_for(lambda: len(polls) > seen + 2)
     assert waiter.result(PATIENCE) == position
 
 

@@ -10,5 +10,8 @@ pub const CLUSTER: &str = "x-concord-cluster";
 /// again.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
+/// With `true`, a client with its own lease keeps its place in the queue of a lock or an election when its `wait` is over.
+pub const STAY_QUEUED: &str = "x-concord-stay-queued";
+
 /// The id of the last event that a client has received. The stream continues after it.
 pub const LAST_EVENT_ID: &str = "last-event-id";

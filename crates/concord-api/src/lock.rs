@@ -8,8 +8,8 @@ use serde_json::value::RawValue;
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct AcquireBody {
-    /// An existing lease of the caller, used instead of a new one. The caller then keeps its place in the queue when
-    /// `wait` is over, and continues there if it sends the request again.
+    /// An existing lease of the caller, used instead of a new one. With the header `X-Concord-Stay-Queued`, the
+    /// caller keeps its place in the queue when `wait` is over, and continues there if it sends the request again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<u64>,
     /// A text about the holder that other clients can read.

@@ -15,6 +15,14 @@ impl ReadView {
         Some(self.shown(id, &LeaseCell::stored(&cell)))
     }
 
+    /// Returns whether a lease would still exist after the deletion of one of its keys.
+    #[must_use]
+    pub fn lease_outlives_a_key(&self, id: LeaseId) -> bool {
+        self.state.leases.get(&lease_key(id)).is_some_and(|cell| {
+            !LeaseCell::stored(&cell).ends_with_last_key || attached::count(&self.state.lease_keys, id) > 1
+        })
+    }
+
     /// Returns the leases after `after`, or all leases, in order of their ids.
     pub fn leases(&self, after: Option<LeaseId>) -> impl Iterator<Item = Lease> {
         let after = after.map(lease_key);

@@ -269,6 +269,8 @@ calls! { local:
     #[cfg_attr(not(any(test, feature = "embedded")), expect(dead_code, reason = "only a guest sends it"))]
     94 Reads poll_position[plan](digest: Bytes, first: Bytes) -> (u64, bool)
         = later!(local.poll_position(plan, digest, first));
+    95 Reads key_of_lease[plan](key: Key, lease: LeaseId) -> Answer<Option<(Revision, bool)>>
+        = local.key_of_lease(plan, key, lease);
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

@@ -8,7 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_core::Idempotency;
 use concord_core::idempotency::IdempotencyKey;
-use concord_core::ids::LeaseId;
+use concord_core::ids::{LeaseId, Revision};
+use concord_core::key::Key;
+use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::request::Request;
 use concord_core::txn::extension::Extension;
 use sha2::{Digest as _, Sha256};
@@ -17,7 +19,7 @@ use super::lease::ID_MAX;
 use super::retried::has_write_id;
 use super::write::{WriteKind as _, unexpected_reply};
 use super::write_id::{next_write_id, reuse_write_id, with_write_id};
-use super::{Concord, Leased, by_backend, ttl_millis};
+use super::{Concord, Leased, by_backend, call, ttl_millis};
 use crate::error::{Error, ErrorKind};
 use crate::txn::{StepResult, Transacted, Transaction};
 
@@ -151,6 +153,16 @@ impl Concord {
             with_write_id(None, self.abandon_lease(granted.id)).await;
         }
         Ok((granted, done?))
+    }
+
+    /// If a lease has a key, returns the token of the key, and whether a release must name it because the lease outlives that.
+    pub(crate) async fn key_of_lease(
+        &self,
+        key: &Key,
+        lease: LeaseId,
+    ) -> Result<Option<(Revision, bool)>, Error> {
+        let plan = ReadPlan::new(ReadConsistency::Leader, self.request_timeout());
+        Ok(call::key_of_lease(self, plan, key.clone(), lease).await?.data)
     }
 
     /// Sends a write that undoes an earlier one of the same request. If the caller has lost its rights or spent its quota

@@ -40,6 +40,8 @@ pub struct Application {
     pub ttl: Duration,
     /// A lease that the caller renews, or `None` to use a new one.
     pub lease: Option<LeaseId>,
+    /// Whether a client with such a lease stays in the queue when its time to wait is over.
+    pub stays_queued: bool,
     /// Whether a shutdown ends the claim. An interface claims for its clients, whose locks outlast the node.
     pub(crate) ends_at_shutdown: bool,
 }
@@ -185,6 +187,7 @@ impl Application {
             value: Ok(Value::text("")),
             ttl: RECIPE_TTL_DEFAULT,
             lease: None,
+            stays_queued: false,
             ends_at_shutdown: false,
         }
     }

@@ -83,12 +83,17 @@ impl ClientKey {
     ///
     /// # Errors
     ///
-    /// `lease_not_found` if the lease does not have the key; otherwise those of [`Concord::put`].
+    /// `lease_not_found` if the lease does not have the key, `invalid_request` without a `token` if the lease would outlive the
+    /// release; otherwise those of [`Concord::get`] and [`Concord::put`].
     pub async fn release(
         &self,
         token: Option<Revision>,
         idempotency_key: Option<&[u8]>,
     ) -> Result<Revision, Error> {
+        let token = match token {
+            Some(token) => Some(token),
+            None => self.implied_token(idempotency_key).await?,
+        };
         let mut release = Transaction::new().when(key(&self.key).lease().is(self.lease));
         // I38: all acquisitions with one lease have the same key. Only the token keeps a late release from ending a later one.
         if let Some(token) = token
@@ -105,6 +110,38 @@ impl ClientKey {
             self.concord.lease_revoke(self.lease).await?;
         }
         Ok(done.revision)
+    }
+
+    /// I38: refuses a release without a token if the lease could acquire the name again. Otherwise returns the token that its
+    /// write compares, so that the write deletes only the key that this decision is about.
+    async fn implied_token(&self, idempotency_key: Option<&[u8]>) -> Result<Option<Revision>, Error> {
+        let token = match uncounted(self.concord.key_of_lease(&self.key, self.lease)).await {
+            Ok(Some((token, false))) => token,
+            Ok(Some((_, true))) => return Err(self.refuse_release().await),
+            // No key has this token. The write is still sent, because a retry gets the reply to its first attempt from it.
+            Ok(None) => Revision::EMPTY,
+            // This node is a guest of a program with an earlier release.
+            Err(error) if error.kind() == ErrorKind::Unsupported => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        // All copies of a request with an idempotency key must send the same write, and that applies only once.
+        if idempotency_key.is_some() {
+            return Ok(None);
+        }
+        Ok(Some(token))
+    }
+
+    async fn refuse_release(&self) -> Error {
+        // Without a write, this read counts against the rate of a tenant.
+        if let Err(error) = self.concord.exists(&self.key).eventual().await {
+            return error;
+        }
+        let message = format!(
+            "lease {} outlives this request, so a late copy could remove a later key for `{}`: send the parameter \
+             `token`, which `keep_alive` of this name returns",
+            self.lease, self.name
+        );
+        Error::invalid_request(message).with("parameter", "token".to_owned())
     }
 
     fn not_held(&self) -> Error {

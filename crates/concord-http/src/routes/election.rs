@@ -16,7 +16,9 @@ use crate::respond::error::ApiResult;
 use crate::respond::sse;
 use crate::respond::value::value_of;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
-use crate::routes::hold::{self, HolderBody, LeaseOfBody, LeaseOfParams, NamesParams, PathName, Wish};
+use crate::routes::hold::{
+    self, HolderBody, LeaseOfBody, LeaseOfParams, NamesParams, PathName, StayParams, StaysQueued, Wish,
+};
 use concord_kv::interface::recipes::{Application, Kind, Place};
 use concord_kv::recipes::Holder;
 
@@ -34,8 +36,8 @@ pub(crate) struct CampaignBody {
     #[serde(default)]
     #[schema(value_type = Option<DurationBody>)]
     ttl: Option<Box<RawValue>>,
-    /// An existing lease of the caller, used instead of a new one. The caller then stays a candidate when `wait` is
-    /// over, and keeps its place if it sends the request again.
+    /// An existing lease of the caller, used instead of a new one. With the header `X-Concord-Stay-Queued`, the
+    /// caller stays a candidate when `wait` is over, and keeps its place if it sends the request again.
     #[serde(default)]
     lease: Option<u64>,
     /// The maximum time to wait for the leadership, such as "30s", up to "10m". Without it, the request does not
@@ -50,7 +52,7 @@ pub(crate) struct CampaignBody {
 /// its lease and its fencing token.
 #[utoipa::path(
     post, path = "/api/v1/elections/{name}", tag = "elections",
-    params(("name" = String, Path, description = "The name, percent-encoded"), IdempotencyParams),
+    params(("name" = String, Path, description = "The name, percent-encoded"), IdempotencyParams, StayParams),
     request_body = CampaignBody,
     responses(
         (status = 200, description = "The caller is the leader", body = crate::respond::answer::Ok<HeldBody>),
@@ -61,6 +63,7 @@ pub(crate) async fn campaign(
     _: NoQuery,
     _: NoConditions,
     idempotency: IdempotencyHeader,
+    stays: StaysQueued,
     Json(body): Json<CampaignBody>,
 ) -> ApiResult {
     let wish = Wish {
@@ -68,6 +71,7 @@ pub(crate) async fn campaign(
         ttl: body.ttl,
         lease: body.lease,
         wait: body.wait,
+        stays,
         idempotency,
     };
     hold::take(&app, Kind::Election, name, wish).await

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use concord_api::header::STAY_QUEUED;
 use concord_api::{HeldBody, ValueBody};
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::Value;
@@ -79,8 +80,8 @@ pub(crate) struct LeaseOfBody {
 pub(crate) struct LeaseOfParams {
     /// The lease of the holder.
     pub(crate) lease: u64,
-    /// The fencing token of the acquisition or registration to end. Send it if you use the lease again, because a
-    /// delayed request could otherwise end a later one.
+    /// The fencing token of the acquisition or registration to end. Required if the lease outlives this request, because a
+    /// delayed copy could otherwise end a later one. `keep_alive` returns it too.
     pub(crate) token: Option<u64>,
 }
 
@@ -149,12 +150,46 @@ pub(crate) struct NamesParams {
     all: bool,
 }
 
+/// The header in the OpenAPI document.
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "read by the document only")]
+pub(crate) struct StayParams {
+    /// With `lease`: keep the place in the queue when `wait` is over. Then repeat the request or release the place, because the
+    /// lease becomes the holder without a further answer.
+    #[param(rename = "X-Concord-Stay-Queued")]
+    stay_queued: Option<bool>,
+}
+
+/// Whether a request asks to keep its place. This is a header, because nodes of release 0.11.0 reject an unknown field.
+#[derive(Debug)]
+pub(crate) struct StaysQueued(bool);
+
+impl<S: Sync> FromRequestParts<S> for StaysQueued {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> ApiResult<Self> {
+        let mut values = parts.headers.get_all(STAY_QUEUED).iter();
+        match (values.next(), values.next()) {
+            (None, _) => Ok(Self(false)),
+            (Some(value), None) if value.as_bytes().eq_ignore_ascii_case(b"true") => Ok(Self(true)),
+            (Some(value), None) if value.as_bytes().eq_ignore_ascii_case(b"false") => Ok(Self(false)),
+            (Some(_), _) => Err(refuse_stay("must be given once, as `true` or `false`")),
+        }
+    }
+}
+
+fn refuse_stay(reason: &str) -> ApiError {
+    ApiError::invalid_request(format!("header {STAY_QUEUED} {reason}")).with("header", STAY_QUEUED.to_owned())
+}
+
 /// The parameters of a request for a lock or an election.
 #[derive(Debug)]
 pub(crate) struct Wish {
     pub(crate) ttl: Option<Box<RawValue>>,
     pub(crate) lease: Option<u64>,
     pub(crate) wait: Option<String>,
+    pub(crate) stays: StaysQueued,
     pub(crate) value: Value,
     pub(crate) idempotency: IdempotencyHeader,
 }
@@ -172,6 +207,12 @@ pub(crate) async fn take(app: &App, kind: Kind, name: String, wish: Wish) -> Api
         (Some(ttl), None) => application.ttl = body::ttl(&ttl)?,
         (None, lease) => application.lease = lease.map(lease_id).transpose()?,
     }
+    if wish.stays.0 && application.lease.is_none() {
+        return Err(refuse_stay(
+            "needs the field `lease`, because only a lease of your own can keep a place",
+        ));
+    }
+    application.stays_queued = wish.stays.0;
     let wait = match wish.wait {
         None => Duration::ZERO,
         Some(text) => wait_of(&text)?,

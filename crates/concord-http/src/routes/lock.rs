@@ -12,7 +12,9 @@ use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::{NoQuery, Query};
 use crate::respond::error::ApiResult;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
-use crate::routes::hold::{self, LeaseOfBody, LeaseOfParams, NamesParams, PathName, Wish};
+use crate::routes::hold::{
+    self, LeaseOfBody, LeaseOfParams, NamesParams, PathName, StayParams, StaysQueued, Wish,
+};
 use concord_kv::interface::recipes::Kind;
 
 /// Acquires a lock, at once or after waiting in its queue.
@@ -21,7 +23,7 @@ use concord_kv::interface::recipes::Kind;
 /// details are its lease and its fencing token.
 #[utoipa::path(
     post, path = "/api/v1/locks/{name}", tag = "locks",
-    params(("name" = String, Path, description = "The name, percent-encoded"), IdempotencyParams),
+    params(("name" = String, Path, description = "The name, percent-encoded"), IdempotencyParams, StayParams),
     request_body(content = AcquireBody, description = "May be empty"),
     responses(
         (status = 200, description = "The caller holds the lock", body = crate::respond::answer::Ok<HeldBody>),
@@ -32,12 +34,14 @@ pub(crate) async fn acquire(
     _: NoQuery,
     _: NoConditions,
     idempotency: IdempotencyHeader,
+    stays: StaysQueued,
     MaybeJson(body): MaybeJson<AcquireBody>,
 ) -> ApiResult {
     let wish = Wish {
         ttl: body.ttl,
         lease: body.lease,
         wait: body.wait,
+        stays,
         value: Value::text(body.owner),
         idempotency,
     };

@@ -278,7 +278,11 @@ async fn a_release_ends_no_lease_that_carries_a_key_unseen() {
         if carries {
             db.put("b:1", "x").lease(lease).await.unwrap();
         }
-        ask("DELETE", format!("/locks/{name}?lease={}", lease.get())).await;
+        ask(
+            "DELETE",
+            format!("/locks/{name}?lease={lease}&token={}", held["token"]),
+        )
+        .await;
         assert_eq!(db.lease_info(lease).await.is_ok(), carries, "{name}");
         assert_eq!(db.exists("b:1").await.unwrap().into_inner(), carries, "{name}");
     }

@@ -74,7 +74,8 @@ async fn i21_a_late_retry_on_another_node_gets_the_first_answer() {
             .unwrap();
     }
     ask(url, "", r#"POST leases {"id":7,"ttl":600}"#).await;
-    ask(url, "", r#"POST elections/e {"lease":7,"value":1}"#).await;
+    let leader = ask(url, "", r#"POST elections/e {"lease":7,"value":1}"#).await;
+    let resignation = format!("DELETE elections/e?lease=7&token={}", leader["token"]);
     let mut sent = Vec::new();
     for (line, code) in [
         (r#"POST kv/a/touch {"ttl":600}"#, "not_found"),
@@ -90,7 +91,7 @@ async fn i21_a_late_retry_on_another_node_gets_the_first_answer() {
         (r#"POST leases {"ttl":600}"#, ""),
         (r#"PUT elections/e {"lease":7,"value":2}"#, ""),
         (r#"PUT elections/e {"lease":8,"value":3}"#, "condition_failed"),
-        ("DELETE elections/e?lease=7", ""),
+        (&resignation, ""),
         ("POST queues/q/pause", ""),
         ("POST queues/q/dead/1/retry", ""),
         ("DELETE queues/q/dead/2", ""),
@@ -134,7 +135,12 @@ async fn a_retry_shares_its_lock_and_acquires_nothing_after_the_release() {
             (&again["lease"], &again["token"]),
             (&json!(lease), &first.answer["token"])
         );
-        ask(url, "", &format!("DELETE {path}?lease={lease}")).await;
+        ask(
+            url,
+            "",
+            &format!("DELETE {path}?lease={lease}&token={}", again["token"]),
+        )
+        .await;
         assert_eq!(first.retry(url).await["code"], "outcome_unknown", "{path}");
     }
 

@@ -79,14 +79,14 @@ impl Store {
         drop(db.lease_grant(HOUR).id(LeaseId::new(8)).await);
         match case.target.split(['/', '?']).next().unwrap() {
             "queues" => self.prepare_jobs(case).await,
-            "locks" => self.send(r#"post locks/l {"lease":8}"#).await,
-            "elections" => self.send(r#"post elections/e {"lease":8,"value":"v"}"#).await,
+            "locks" => self.hold(r#"post locks/l {"lease":8}"#).await,
+            "elections" => self.hold(r#"post elections/e {"lease":8,"value":"v"}"#).await,
             "election" => {
                 self.send(r#"Campaign election/campaign {"name":"ZQ==","lease":8}"#)
                     .await
             }
             "services" => {
-                self.send(r#"put services/s/instances/i {"lease":8,"value":"v"}"#)
+                self.hold(r#"put services/s/instances/i {"lease":8,"value":"v"}"#)
                     .await
             }
             "indexes" => drop(db.ensure_index("small", "$.n").prefix("none:").await),
@@ -135,6 +135,13 @@ impl Store {
         }
         self.send(r#"put queues/q/schedules/s {"value":2,"every":"36500d"}"#)
             .await;
+    }
+
+    /// Acquires a name, and notes its token.
+    async fn hold(&mut self, line: &str) {
+        let request = Request::of(&Case::parse(&format!("x {line}")), self);
+        let held: serde_json::Value = serde_json::from_str(&request.send(self, None).await.text).unwrap();
+        self.names.insert("{fence}", held["data"]["token"].to_string());
     }
 
     async fn send(&self, line: &str) {

@@ -16,6 +16,9 @@ from .leases import Lease
 from .outages import Outage
 from .transactions import Changes
 
+# Without it, a node removes the waiter from the queue at the end of each poll.
+_STAY_QUEUED = "x-concord-stay-queued: true\r\n"
+
 
 class Holder(Lease):
     """A client in the queue of a lock or an election. It holds that from `accept` on."""
@@ -162,7 +165,7 @@ class Acquisition:
         if wait:
             body["wait"] = encode_duration(wait)
         try:
-            held = await self._client.send(Request("POST", self._path, body, wait=wait), scope)
+            held = await self._client.send(Request("POST", self._path, body, wait=wait, headers=_STAY_QUEUED), scope)
         except NotFound as error:
             if error.code != "lease_not_found":
                 raise

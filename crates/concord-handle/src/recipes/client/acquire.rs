@@ -282,7 +282,8 @@ impl Queued<'_> {
     /// Ends a request whose time is over.
     async fn give_up(&self, holder: Option<Holder>) -> Result<Held, Error> {
         let refusal = self.application.held_by(holder.as_ref());
-        if self.has_lease_of_client() {
+        // A request that does not wait has found the key of another one, which may still be waiting.
+        if self.has_lease_of_client() && (self.application.stays_queued || self.wait.is_zero()) {
             return Err(self.still_queued(refusal));
         }
         match self.leave().await.map_err(unconfirmed)? {

@@ -29,6 +29,11 @@ async fn grant(routes: &Routes) -> u64 {
     number(&post(routes, "leases", json!({"ttl": "5m"})).await.unwrap()["id"])
 }
 
+async fn release(routes: &Routes, name: &str, held: &Json) {
+    let path = format!("locks/{name}?lease={}&token={}", held["lease"], held["token"]);
+    delete(routes, path).await;
+}
+
 async fn delete(routes: &Routes, path: String) {
     routes.send(Method::DELETE, &path, None).await.unwrap();
 }
@@ -45,14 +50,14 @@ async fn i38_a_release_beside_an_acquire_ends_no_lease_and_no_other_lock() {
     let (cluster, routes) = start().await;
     let lease = grant(&routes).await;
     for _ in 0..ROUNDS {
-        post(&routes, "locks/a", json!({"lease": lease})).await.unwrap();
+        let first = post(&routes, "locks/a", json!({"lease": lease})).await.unwrap();
         let ((), held) = tokio::join!(
-            delete(&routes, format!("locks/a?lease={lease}")),
+            release(&routes, "a", &first),
             post(&routes, "locks/b", json!({"lease": lease})),
         );
         let shown = routes.fetch("locks/b").await.unwrap();
         assert_eq!(shown["holder"]["token"], held.unwrap()["token"]);
-        delete(&routes, format!("locks/b?lease={lease}")).await;
+        release(&routes, "b", &shown["holder"]).await;
     }
     cluster.stop().await;
 }
@@ -95,7 +100,7 @@ async fn a_free_lock_is_granted_however_short_the_wait_and_takes_one_entry() {
         for _ in 0..5 {
             let before = entries();
             let held = post(&routes, "locks/a", body.clone()).await.unwrap();
-            delete(&routes, format!("locks/a?lease={}", held["lease"])).await;
+            release(&routes, "a", &held).await;
             fewest = fewest.min(entries() - before);
         }
         assert_eq!(fewest, 2, "{body}");

@@ -146,7 +146,8 @@ async fn a_lock_is_released_by_its_lease_alone(routes: &Routes, lease: u64, toke
         again["token"], next["token"],
         "a repeated request gets the same answer"
     );
-    release(routes, "job", other).await.unwrap();
+    let path = format!("locks/job?lease={other}&token={}", next["token"]);
+    routes.send(Method::DELETE, &path, None).await.unwrap();
 }
 
 async fn release(routes: &Routes, name: &str, lease: u64) -> Result<Json, Refusal> {
@@ -189,21 +190,14 @@ async fn a_place_in_the_line_belongs_to_its_lease(routes: &Routes) {
         .unwrap();
     let lease = number(&lease["id"]);
     let ask = async |wait: &str| acquire(routes, "mine", json!({"lease": lease, "wait": wait})).await;
-    let mut shown = json!(null);
-    until("it stands in line", async || {
-        assert_eq!(code(ask("20ms").await), "condition_failed");
-        shown = routes.fetch("locks/mine").await.unwrap();
-        shown["waiting"] != json!([])
+    until("its time is over", async || {
+        code(ask("20ms").await) == "condition_failed"
     })
     .await;
-    assert_eq!(
-        shown["waiting"][0]["lease"], lease,
-        "it stays when the wait is over"
-    );
-    let token = number(&shown["waiting"][0]["token"]);
     release(routes, "mine", number(&first["lease"])).await.unwrap();
-    let held = ask("60s").await.unwrap();
-    assert_eq!(number(&held["token"]), token);
+    let shown = routes.fetch("locks/mine").await.unwrap();
+    assert_eq!(shown["holder"], json!(null), "it has left the queue");
+    assert_eq!(ask("60s").await.unwrap()["lease"], lease);
     // Revoking the lease releases the lock.
     routes
         .send(Method::DELETE, &format!("leases/{lease}"), None)

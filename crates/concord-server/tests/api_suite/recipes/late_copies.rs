@@ -44,7 +44,8 @@ async fn take(url: &str) -> Json {
 }
 
 async fn release(url: &str, held: &Json) {
-    data(&plain(url, &format!("DELETE locks/x?lease={}", held["lease"])).await);
+    let line = format!("DELETE locks/x?lease={}&token={}", held["lease"], held["token"]);
+    data(&plain(url, &line).await);
 }
 
 async fn holder(url: &str) -> Json {
@@ -84,9 +85,94 @@ async fn i38_a_release_with_an_earlier_token_leaves_the_next_acquisition_alone()
         for token in [json!(true), json!(-1), json!(1.5)] {
             assert_eq!(release(&token).await.status, 400, "{path} {token}");
         }
+        for header in ["", "idempotency-key: release"] {
+            let refused = request(url, &format!("DELETE {path}?lease={lease}"), header, &Json::Null).await;
+            assert_eq!(refused.status, 400, "{path} {header}");
+            assert!(
+                refused.json()["error"]["message"]
+                    .as_str()
+                    .unwrap()
+                    .contains("`keep_alive`")
+            );
+        }
         assert_eq!(cluster.node(0).revision(), before);
+        let renewed = request(
+            url,
+            &format!("POST {path}/keep_alive"),
+            "",
+            &json!({"lease": lease}),
+        )
+        .await;
+        assert_eq!(data(&renewed)["token"], second);
         data(&release(&second).await);
+        assert_eq!(
+            plain(url, &format!("DELETE {path}?lease={lease}")).await.status,
+            404
+        );
     }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn i38_a_release_needs_no_token_exactly_if_it_ends_the_lease() {
+    let cluster = Cluster::start(1).await;
+    let url = &cluster.url(0);
+    let lease = take(url).await["lease"].take();
+    let other = data(&request(url, "POST locks/y", "", &json!({"lease": lease})).await);
+    let without_token = format!("DELETE locks/x?lease={lease}");
+    assert_eq!(plain(url, &without_token).await.status, 400);
+    data(
+        &plain(
+            url,
+            &format!("DELETE locks/y?lease={lease}&token={}", other["token"]),
+        )
+        .await,
+    );
+    data(&plain(url, &without_token).await);
+    assert_eq!(plain(url, &without_token).await.status, 404);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn i38_a_waiter_with_its_own_lease_leaves_the_queue_unless_it_asks_to_stay() {
+    const STAY: &str = "x-concord-stay-queued: true";
+    let cluster = Cluster::start(1).await;
+    let url = &cluster.url(0);
+    let lease = grant(url).await;
+    let waits = &json!({"lease": lease, "wait": "5ms"});
+    let refusal = async |header: &str, body: &Json| {
+        let reply = request(url, "POST locks/x", header, body).await;
+        assert_eq!(reply.status, 412, "{header}");
+        reply.json()["error"]["details"]["queued"].take()
+    };
+    for header in ["", "idempotency-key: one", "x-concord-stay-queued: false"] {
+        let rival = take(url).await;
+        assert_eq!(refusal(header, waits).await, Json::Null);
+        // It also gives up the place that an earlier request has kept.
+        assert!(refusal(STAY, waits).await.is_u64());
+        assert_eq!(refusal(header, waits).await, Json::Null);
+        release(url, &rival).await;
+        assert_eq!(holder(url).await, Json::Null, "{header}");
+    }
+
+    let rival = take(url).await;
+    let token = refusal(STAY, waits).await;
+    assert_eq!(refusal(STAY, waits).await, token);
+    assert_eq!(refusal("", &json!({"lease": lease})).await, token);
+    release(url, &rival).await;
+    assert_eq!(
+        data(&request(url, "POST locks/x", STAY, waits).await)["token"],
+        token
+    );
+
+    let before = cluster.node(0).revision();
+    for (header, body) in [
+        ("x-concord-stay-queued: 1", waits),
+        (STAY, &json!({"wait": "5ms"})),
+    ] {
+        assert_eq!(request(url, "POST locks/y", header, body).await.status, 400);
+    }
+    assert_eq!(cluster.node(0).revision(), before);
     cluster.stop().await;
 }
 
@@ -107,7 +193,8 @@ async fn i38_a_late_acquisition_with_an_idempotency_key_takes_nothing() {
         assert_eq!(data(&without_wait)["token"], held["token"]);
 
         // The release may have the same key.
-        data(&request(url, &format!("DELETE locks/x?lease={lease}"), key, &Json::Null).await);
+        let line = format!("DELETE locks/x?lease={lease}&token={}", held["token"]);
+        data(&request(url, &line, key, &Json::Null).await);
         let late = request(url, "POST locks/x", key, body).await;
         assert_eq!(late.code(), "lease_not_found");
         assert!(

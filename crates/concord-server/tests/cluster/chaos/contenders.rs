@@ -145,9 +145,10 @@ impl Contenders {
                 self.shared.tally.count(BY_HTTP);
                 let (key, token) = (held["key"].as_str().unwrap(), held["token"].as_u64().unwrap());
                 self.hold(key, token, || sent_at.elapsed() < TTL / 2).await;
+                let release = Request::delete(PATH).query("lease", Some(lease));
+                drop(send(release.query("token", Some(token))).await);
             }
-            // If these fail, the lease expires.
-            drop(send(Request::delete(PATH).query("lease", Some(lease))).await);
+            // If this fails, the lease expires.
             drop(send(Request::delete(format!("/api/v1/leases/{lease}"))).await);
         }
     }

@@ -1,7 +1,8 @@
 //! Reads leases from a view of the node.
 
 use concord_auth::Read;
-use concord_core::ids::LeaseId;
+use concord_core::MachineVersion;
+use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
 use concord_core::options::ReadPlan;
 use concord_node::service::AuthorizedView;
@@ -54,6 +55,30 @@ impl Local {
                     next,
                     is_used: lease.keys > 0,
                 })
+            },
+        )
+    }
+
+    /// Returns the token of a key that a lease has, and whether a release must name that token.
+    pub(in crate::concord) fn key_of_lease(
+        &self,
+        plan: ReadPlan,
+        key: Key,
+        lease: LeaseId,
+    ) -> Reading<'_, Option<(Revision, bool)>> {
+        self.read(
+            key,
+            |key| Read::Get(key.as_bytes()),
+            plan,
+            move |key, seen| {
+                let view = seen.view();
+                // Before this version, no lease ends with its last key, and other nodes may refuse a token.
+                let needs_token =
+                    view.version().version >= MachineVersion::TENTH && view.lease_outlives_a_key(lease);
+                let record = view
+                    .get(key.as_bytes())
+                    .filter(|record| record.lease() == Some(lease));
+                Ok(record.map(|record| (record.create_revision(), needs_token)))
             },
         )
     }

@@ -122,8 +122,27 @@ impl Client {
             .fold(text.to_owned(), |text, (name, value)| text.replace(name, value))
     }
 
+    /// Returns the token that a release needs, or 0 if the client does not hold the name.
+    async fn fence(&self, release: &str) -> u64 {
+        let (path, _) = release.split_once('?').unwrap();
+        let renewal = self.http.post(format!("{}/api/v1/{path}/keep_alive", self.url));
+        let renewal = renewal
+            .bearer_auth(&self.token)
+            .header("content-type", "application/json");
+        let answer = renewal
+            .body(format!(r#"{{"lease":{}}}"#, self.lease))
+            .send()
+            .await
+            .unwrap();
+        let answer: serde_json::Value = serde_json::from_str(&answer.text().await.unwrap()).unwrap();
+        answer["data"]["token"].as_u64().unwrap_or_default()
+    }
+
     async fn request(&self, case: &Case, probe: &Probe) -> Answer {
-        let target = self.filled(&case.target, probe);
+        let mut target = self.filled(&case.target, probe);
+        if target.contains("{fence}") {
+            target = target.replace("{fence}", &self.fence(&target).await.to_string());
+        }
         let request = if case.is_etcd() {
             self.http.post(format!("{}/v3/{target}", self.etcd_url))
         } else {

@@ -148,9 +148,9 @@ impl Http {
         let first = random.index(LOCKS);
         let (first, second) = (Subject::Lock(first), Subject::Lock((first + 1) % LOCKS));
         let requests = (0..random.within(1..4)).map(|_| self.take_with(session, first, random.fork()));
-        join_all(requests).await;
+        let token = join_all(requests).await.into_iter().flatten().next();
         let take_next = self.take_with(session, second, random.fork());
-        join(self.release(first, session.lease), take_next).await;
+        join(self.release(first, session.lease, token), take_next).await;
         let renew = Call::new(Method::POST, format!("leases/{}/keep_alive", session.lease), None);
         let is_gone = self.send(&renew).await.is_refusal("lease_not_found");
         assert!(
@@ -159,12 +159,13 @@ impl Http {
         );
     }
 
-    async fn take_with(&self, session: Session, subject: Subject, mut random: Random) {
+    /// Returns the token if the client has got the name.
+    async fn take_with(&self, session: Session, subject: Subject, mut random: Random) -> Option<u64> {
         sleep(random.millis(0..20)).await;
-        if let Some(held) = self.take(subject, Some(session.lease), &mut random).await {
-            self.hold_until(&held, session.certain_until_ms, &mut random)
-                .await;
-        }
+        let held = self.take(subject, Some(session.lease), &mut random).await?;
+        self.hold_until(&held, session.certain_until_ms, &mut random)
+            .await;
+        Some(held.holder.token)
     }
 
     /// Sends requests that grant their own leases.
@@ -189,7 +190,7 @@ impl Http {
                 if is_renewed && !matches!(subject, Subject::Instance(_)) {
                     self.hold_until(&held, certain_until_ms, &mut random).await;
                 }
-                self.release(subject, lease).await;
+                self.release(subject, lease, None).await;
             }
         };
         self.client.until_stopped(work).await;
@@ -203,8 +204,9 @@ impl Http {
         }
     }
 
-    async fn release(&self, subject: Subject, lease: u64) {
-        let path = format!("{}?lease={lease}", self.path_of(subject));
+    async fn release(&self, subject: Subject, lease: u64, token: Option<u64>) {
+        let token = token.map(|token| format!("&token={token}")).unwrap_or_default();
+        let path = format!("{}?lease={lease}{token}", self.path_of(subject));
         self.send(&Call::new(Method::DELETE, path, None)).await;
     }
 
