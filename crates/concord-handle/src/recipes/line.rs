@@ -122,11 +122,16 @@ impl Line {
     /// Reads the state for a caller that asks who is there. Reads leave out keys that the caller may not read,
     /// so a held name could appear free.
     pub(super) async fn seen(concord: &Concord, place: &Place, plan: ReadPlan) -> Result<Self, Error> {
-        let line = Self::read(concord, place, Freshness::Asked(plan)).await?;
-        if line.holders.is_empty() {
+        let line = Self::read(concord, place, Freshness::Asked(plan)).await;
+        let shows_nobody = match &line {
+            Ok(line) => line.holders.is_empty(),
+            // The error of the check names the recipe and the right that it needs.
+            Err(error) => error.kind() == ErrorKind::Forbidden,
+        };
+        if shows_nobody {
             check_sight(concord, place).await?;
         }
-        Ok(line)
+        line
     }
 
     pub fn into_first(self) -> Option<Holder> {

@@ -27,7 +27,6 @@ use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::scan::limit;
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
-use concord_kv::Error;
 use concord_kv::interface::recipes::{Application, ClientKey, Held, Home, Kind, Place};
 pub(crate) use concord_kv::interface::report::NamesAnswer;
 use concord_kv::interface::report::{NameBody, Report};
@@ -35,6 +34,7 @@ use concord_kv::interface::{ReadPlan, counted_once};
 use concord_kv::limits::{REQUEST_TIMEOUT_MAX, SCAN_PAGE_DEFAULT};
 use concord_kv::read::Page;
 use concord_kv::recipes::Holder;
+use concord_kv::{Error, ErrorKind};
 
 /// The name in a path: the segment after the kind, such as `deploy` in `/api/v1/locks/deploy`.
 #[derive(Debug)]
@@ -262,12 +262,18 @@ pub(crate) async fn show(app: &App, kind: Kind, name: String, common: &ReadParam
         .prefix(application.place.clone()?.prefix())
         .plan(plan);
     // Keys are in the order of leases, not of tokens, so the holder can be on the last page.
-    let page = scan.limit(SCAN_PAGE_RECORDS_MAX).all().await?;
-    let mut holders: Vec<Holder> = page.records.into_iter().map(Holder::new).collect();
-    if holders.is_empty() {
+    let page = scan.limit(SCAN_PAGE_RECORDS_MAX).all().await;
+    let shows_nobody = match &page {
         // The scan leaves out what the caller may not read. The name would appear free.
+        Ok(page) => page.records.is_empty(),
+        // The error of the check names the recipe and the right that it needs.
+        Err(error) => error.kind() == ErrorKind::Forbidden,
+    };
+    if shows_nobody {
         application.check_sight().await?;
     }
+    let page = page?;
+    let mut holders: Vec<Holder> = page.records.into_iter().map(Holder::new).collect();
     holders.sort_by_key(|holder| holder.token);
     let mut line = holders.iter().map(HolderBody::new);
     let answer = LineBody {

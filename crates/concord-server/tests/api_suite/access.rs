@@ -8,6 +8,7 @@ mod holds;
 mod login;
 pub(crate) mod paths;
 mod races;
+mod ranges;
 mod reads;
 mod restored;
 mod users;

@@ -13,7 +13,7 @@ use concord_value::ToDoc as _;
 use crate::concord::Concord;
 use crate::concord::index_guard::{self, Guard, Unproven};
 use crate::concord::index_samples::Check;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::shape::{Form, Found, RowType, has_ignored_value, values_at};
 
 /// The number of stored rows, at each end of the table, that are read where the type leaves a question open.
@@ -146,7 +146,11 @@ async fn check_written(
     if unwritten.is_empty() || needs_one && unwritten.len() < missing.len() {
         return Ok(());
     }
-    let rows = stored_rows(concord, index).await?;
+    let rows = match stored_rows(concord, index).await {
+        // An administrator need not have the right to read the rows.
+        Err(error) if error.kind() == ErrorKind::Forbidden => Vec::new(),
+        rows => rows?,
+    };
     let has_entries = has_entries(concord, index).await;
     for path in unwritten {
         if !has_entries && !rows.iter().any(|stored| has(stored, path)) {

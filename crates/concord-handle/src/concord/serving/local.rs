@@ -14,7 +14,7 @@ mod past;
 mod polls;
 mod query;
 mod restored;
-mod scan;
+pub(super) mod scan;
 pub(in crate::concord) mod serve;
 pub(in crate::concord) mod tenants;
 mod undo;

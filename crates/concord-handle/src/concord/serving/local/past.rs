@@ -21,6 +21,7 @@ use concord_node::{inquiry, room};
 use concord_query::when::When;
 use tokio::time::{Instant, timeout_at};
 
+use super::scan::listing_view;
 use super::{Local, Reading};
 use crate::answer::{Answer, Entry};
 use crate::concord::{HistoryEntries, Operation, Point};
@@ -247,7 +248,7 @@ impl Local {
         with_authors: bool,
     ) -> Result<Answer<RevisionsPage>, Error> {
         let deadline = Instant::now() + plan.timeout;
-        let seen = self.view(&range, |range| Read::Scan(range), &plan).await?;
+        let seen = listing_view(self, &range, &plan).await?;
         let now = seen.view();
         let upto = self
             .revision_of(
@@ -323,7 +324,7 @@ impl Local {
         limit: usize,
     ) -> Result<Answer<RemovedPage>, Error> {
         let deadline = Instant::now() + plan.timeout;
-        let seen = self.view(&range, |range| Read::Scan(range), &plan).await?;
+        let seen = listing_view(self, &range, &plan).await?;
         let (revision, now) = (seen.view().revision(), seen.view().now());
         room::enter(PAGE_ROOM_BYTES).await?;
         let search = seen.search(deadline);

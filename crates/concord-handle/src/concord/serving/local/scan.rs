@@ -6,15 +6,16 @@ use concord_core::options::ReadPlan;
 use concord_core::record::RecordRef;
 use concord_core::view::{Direction, ReadView, ScanOutput, ScanPosition, ScanRequest, pieces};
 use concord_node::archive::{Purpose, Scope};
-use concord_node::room;
 use concord_node::service::AuthorizedView;
-use concord_query::Cursor;
+use concord_node::{LocalNode, room};
+use concord_query::{Cursor, queue};
 use tokio::time::Instant;
 
 use super::{Local, key_pages};
 use crate::concord::Page;
 use crate::error::Error;
 use crate::limits;
+use crate::recipe_name::Kind;
 
 /// After this many bytes, a conversion of records lets other tasks run. That is about a millisecond of work.
 const BYTES_IN_A_TURN: usize = 256 << 10;
@@ -55,9 +56,13 @@ impl Local {
             tokio::task::yield_now().await;
         }
         let deadline = Instant::now() + plan.timeout;
-        let seen = self
-            .view(&request.range, |range| Read::Scan(range), &plan)
-            .await?;
+        let seen = match is_of_listing(&request) {
+            true => listing_view(self, &request.range, &plan).await?,
+            false => {
+                self.view(&request.range, |range| Read::Scan(range), &plan)
+                    .await?
+            }
+        };
         if request.output == ScanOutput::Records {
             room::enter(limits::PAGE_ROOM_BYTES).await?;
         }
@@ -133,6 +138,36 @@ impl Local {
         }
         Ok(converted)
     }
+}
+
+/// Returns the view for a listing. Unlike a scan, a listing is empty if the caller may read no key of its range.
+pub(in crate::concord) async fn listing_view(
+    node: &LocalNode,
+    range: &KeyRange,
+    plan: &ReadPlan,
+) -> Result<AuthorizedView, Error> {
+    if node.caller().is_restricted() && !node.service().permits(node.caller(), &Read::Scan(range)) {
+        return node.view(KeyRange::all(), |all| Read::Scan(all), plan).await;
+    }
+    node.view(range, |range| Read::Scan(range), plan).await
+}
+
+/// Returns whether a scan has the form with which a handle lists queues, services, locks or elections. The call of a remote
+/// handle does not say what it is for, so its form decides.
+fn is_of_listing(request: &ScanRequest) -> bool {
+    let start = request.range.start();
+    let in_tenant = start.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default();
+    let is_below = |root: &str| start.starts_with(root.as_bytes()) || in_tenant.starts_with(root.as_bytes());
+    if is_below(queue::ROOT) {
+        return true;
+    }
+    if request.output != ScanOutput::Keys {
+        return false;
+    }
+    if request.range.end().is_some() {
+        return is_below(Kind::Service.root());
+    }
+    is_below(Kind::Lock.root()) || is_below(Kind::Election.root())
 }
 
 fn page(seen: &AuthorizedView, view: &ReadView, request: &ScanRequest) -> Result<Page, Error> {

@@ -22,6 +22,7 @@ use concord_node::service::AuthorizedView;
 use tokio::time::Instant;
 
 use super::Local;
+use super::scan::listing_view;
 use crate::concord::undo::UndoRequest;
 use crate::error::{Error, ErrorKind};
 
@@ -188,7 +189,7 @@ impl Local {
         plan: &ReadPlan,
     ) -> Result<AuthorizedView, Error> {
         match is_whole {
-            false => self.view(&request.range, |range| Read::Scan(range), plan).await,
+            false => listing_view(self, &request.range, plan).await,
             true => {
                 self.view([keys_of(&request.range)], |all| Read::Whole(all), plan)
                     .await

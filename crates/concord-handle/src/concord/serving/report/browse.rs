@@ -1,7 +1,6 @@
 //! Lists of keys for people: in folders, or as the result of a search.
 
 use concord_api::RecordBody;
-use concord_auth::Read;
 use concord_core::key::KeyRange;
 use concord_core::options::ReadPlan;
 use concord_core::view::{Direction, ScanPosition};
@@ -14,6 +13,7 @@ use concord_query::limits::{BROWSE_LIMIT_MAX, SEARCH_BYTES_MAX, SEPARATORS_MAX};
 use serde::Serialize;
 
 use super::{Reported, json};
+use crate::concord::serving::local::scan::listing_view;
 use crate::document::document_to_json;
 use crate::error::Error;
 
@@ -110,7 +110,7 @@ pub(super) async fn browse(
     let mut request = request_of(params)?;
     let range = KeyRange::prefix(request.prefix.clone());
     let deadline = tokio::time::Instant::now() + plan.timeout;
-    let seen = node.view(&range, |range| Read::Scan(range), &plan).await?;
+    let seen = listing_view(node, &range, &plan).await?;
     room::enter(PAGE_ROOM_BYTES).await?;
     if let Some(mut cursor) = cursor {
         if let Some(seal) = seen.seal() {
