@@ -65,6 +65,10 @@ pub const DELETE_RANGE_KEYS_MAX: usize = 1_000_000;
 /// The maximum number of expression evaluations in a transaction.
 pub const TXN_EVALUATIONS_MAX: usize = 128;
 
+/// The maximum encoded bytes of all expressions in a client's transaction. Their trees take up to 32 times this memory. A node
+/// checks this where it receives the request, and apply does not.
+pub const TXN_EXPRESSION_BYTES_MAX: usize = TXN_EVALUATIONS_MAX * EXPRESSION_BYTES_MAX;
+
 /// The maximum bytes of keys and values in the reply to a transaction.
 pub const TXN_REPLY_BYTES_MAX: usize = 16 << 20;
 

@@ -18,6 +18,8 @@ mod aging;
 mod chaos;
 mod crash;
 mod directory;
+#[cfg(target_os = "linux")]
+mod documents;
 mod etcd_tools;
 mod histories;
 mod in_flight;

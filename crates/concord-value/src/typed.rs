@@ -26,7 +26,7 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::convert::{IntoValue, UnfitValue};
-use crate::json::{document_to_json, packed_from_json};
+use crate::json::{PackedJson, document_to_json, packed_from_json};
 use crate::pack::{Rules, pack};
 
 /// Any serializable type, stored as a document: `db.put("job:1", Doc(&job))`. Can be used wherever a value is expected:
@@ -100,7 +100,11 @@ pub fn read_stored<T: DeserializeOwned>(format: ValueFormat, bytes: &[u8]) -> Re
     }
     match direct::read(bytes) {
         Some(value) => Ok(value),
-        None => read_document(format, Document::decode(bytes).ok()),
+        // Without a tree, which can take a hundred times the memory of the bytes.
+        None => match serde_json::to_string(&PackedJson::new(bytes)) {
+            Ok(json) => read_json(&json),
+            Err(_) => read_document(format, None),
+        },
     }
 }
 
@@ -115,8 +119,11 @@ pub fn read_document<T: DeserializeOwned>(
 ) -> Result<T, UnfitValue> {
     let document =
         document.ok_or_else(|| invalid(format_args!("the value is not a document but {format}")))?;
-    let json = document_to_json(&document);
-    serde_json::from_str(&json).map_err(|error| misfit::<T>(&json, &error))
+    read_json(&document_to_json(&document))
+}
+
+fn read_json<T: DeserializeOwned>(json: &str) -> Result<T, UnfitValue> {
+    serde_json::from_str(json).map_err(|error| misfit::<T>(json, &error))
 }
 
 /// Converts text to a `T`: see [`ToDoc::parse`].

@@ -29,6 +29,7 @@ pub(super) const TESTS: &[&str] = &[
     "cluster::aging::",
     "cluster::chaos::",
     "cluster::crash::",
+    "cluster::documents::",
     "cluster::etcd_tools::",
     "cluster::histories::",
     "cluster::in_flight::",

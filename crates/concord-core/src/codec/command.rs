@@ -358,7 +358,17 @@ impl Command {
     ///
     /// Like [`Command::decode`].
     pub(crate) fn decode_at(bytes: &Bytes, machine: MachineVersion) -> Result<Self, CommandError> {
+        Self::decode_within(bytes, machine, usize::MAX)
+    }
+
+    #[inline]
+    fn decode_within(
+        bytes: &Bytes,
+        machine: MachineVersion,
+        expression_bytes_max: usize,
+    ) -> Result<Self, CommandError> {
         let mut reader = Reader::new(bytes);
+        reader.limit_expressions(expression_bytes_max);
         let (version, code) = kind(&mut reader, machine)?;
         reader.admit_json(version >= FOURTH);
         reader.admit_wide(version >= FOURTH);
@@ -600,9 +610,11 @@ fn idempotent(
     machine: MachineVersion,
 ) -> Result<Command, CommandError> {
     let key = request::decode_key(reader, whole)?;
-    let command = Box::new(Command::decode_at(
-        &whole.slice_ref(request::named(reader)?),
+    let request = whole.slice_ref(request::named(reader)?);
+    let command = Box::new(Command::decode_within(
+        &request,
         machine,
+        reader.expression_bytes_left(),
     )?);
     Ok(Command::Idempotent { key, command })
 }

@@ -4,6 +4,9 @@ use bytes::Bytes;
 
 use super::DecodeError;
 
+/// The cause of an error of [`Reader::expression`].
+pub(crate) const EXPRESSIONS_TOO_LARGE: &str = "expressions are too large";
+
 /// Removes parts from the front of a byte slice. Never reads past its end.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
@@ -13,6 +16,8 @@ pub(crate) struct Reader<'a> {
     admits_json: bool,
     /// Whether keys and transactions have the limits of a wide request.
     is_wide: bool,
+    /// The bytes that further expressions may have together.
+    expression_bytes_left: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -22,6 +27,7 @@ impl<'a> Reader<'a> {
             at: 0,
             admits_json: true,
             is_wide: false,
+            expression_bytes_left: usize::MAX,
         }
     }
 
@@ -33,6 +39,22 @@ impl<'a> Reader<'a> {
     /// I24: only a request that states machine version 4 has the wide limits.
     pub(crate) const fn admit_wide(&mut self, is_wide: bool) {
         self.is_wide = is_wide;
+    }
+
+    pub(crate) const fn limit_expressions(&mut self, bytes_max: usize) {
+        self.expression_bytes_left = bytes_max;
+    }
+
+    pub(crate) const fn expression_bytes_left(&self) -> usize {
+        self.expression_bytes_left
+    }
+
+    /// Returns the bytes of an expression, if they are within that limit.
+    pub(crate) fn expression(&mut self) -> Result<&'a [u8], DecodeError> {
+        let bytes = self.bytes()?;
+        let left = self.expression_bytes_left.checked_sub(bytes.len());
+        self.expression_bytes_left = left.ok_or_else(|| self.error(EXPRESSIONS_TOO_LARGE))?;
+        Ok(bytes)
     }
 
     pub(crate) const fn is_wide(&self) -> bool {

@@ -111,6 +111,19 @@ impl From<Rejection> for Error {
     }
 }
 
+impl Error {
+    /// Returns the error for a transaction whose expressions exceed [`limits::TXN_EXPRESSION_BYTES_MAX`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expressions_too_large() -> Self {
+        let limit = limits::TXN_EXPRESSION_BYTES_MAX;
+        let message = alloc::format!(
+            "the expressions of this transaction have over {limit} bytes with their parameters: split the transaction"
+        );
+        Self::new(ErrorKind::BatchTooLarge, message).with("limit_bytes", number(limit))
+    }
+}
+
 impl From<ViewError> for Error {
     fn from(failure: ViewError) -> Self {
         let error = Self::new(failure.kind(), failure.to_string());

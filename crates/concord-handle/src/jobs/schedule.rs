@@ -7,6 +7,7 @@
 mod cron;
 mod row;
 mod rule;
+mod stored;
 mod ticker;
 
 use std::fmt;
@@ -14,6 +15,8 @@ use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 use concord_core::ids::Timestamp;
+use concord_core::key::Key;
+use concord_core::value::Value;
 use concord_query::queue::{OVERDUE_MS, SCHEDULE};
 use concord_value::ToDoc as _;
 use futures::TryStreamExt as _;
@@ -22,6 +25,7 @@ use serde::de::DeserializeOwned;
 
 use self::row::{Head, Row};
 use self::rule::Rule;
+use self::stored::Stored;
 pub(super) use self::ticker::Ticker;
 use super::Queue;
 use super::stored::{Keys, millis, system_time};
@@ -135,22 +139,37 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
         schedule: Schedule,
         job: &T,
     ) -> Result<SystemTime, Error> {
-        let job: serde_json::Value = concord_value::row::changed(None, job)?.parse()?;
+        let job = concord_value::row::changed(None, job)?;
+        self.ensure_packed_schedule(name, schedule, job).await
+    }
+
+    /// Does the same as [`Queue::ensure_schedule`] with the job as a document: for interfaces.
+    #[doc(hidden)]
+    pub async fn ensure_packed_schedule(
+        &self,
+        name: &str,
+        schedule: Schedule,
+        job: Value,
+    ) -> Result<SystemTime, Error> {
         if !(1..=SCHEDULE_TEXT_BYTES_MAX).contains(&name.len()) {
             let message = format!("the name of a schedule must have 1 to {SCHEDULE_TEXT_BYTES_MAX} bytes");
             return Err(Error::invalid_request(message));
         }
         let (db, keys) = (&self.concord, self.keys()?);
         let table = db.table::<Row>(keys.of(SCHEDULE, ""));
+        let key = Key::new(keys.of(SCHEDULE, name))?;
         let ensured = db.transaction(async |tx| {
-            let stored = tx.get(&table, name).await?;
+            let stored = Stored::read(tx, &key).await?;
             let is_refused = stored.is_none() && table.count().await? >= SCHEDULES_MAX;
             let now = db.read_clock().await?;
-            let mut row = Row::ensured(stored.clone(), &schedule, job.clone(), now)?;
+            let mut row = Row::ensured(stored.as_ref().map(|stored| stored.row.clone()), &schedule, now)?;
             let wrong = row.correct(now)?;
+            let is_stored = stored
+                .as_ref()
+                .is_some_and(|stored| stored.row == row && stored.job == job);
             // I21: a request with a write id must use it, or a late retry could undo a later change.
-            if !is_refused && (stored.as_ref() != Some(&row) || has_write_id()) {
-                tx.put(&table, name, &row)?;
+            if !is_refused && (!is_stored || has_write_id()) {
+                stored::write(tx, &key, stored.as_ref(), &row, &job)?;
             }
             Ok::<_, Error>((row.next, wrong, is_refused))
         });

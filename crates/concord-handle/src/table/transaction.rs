@@ -244,7 +244,7 @@ impl Tx {
         self.store(key, value)
     }
 
-    pub(super) fn store(&self, key: Key, value: Value) -> Result<(), Error> {
+    pub(crate) fn store(&self, key: Key, value: Value) -> Result<(), Error> {
         self.state
             .lock()
             .write(key, |write| write.change = Change::Put(value))

@@ -10,8 +10,9 @@ use concord_api::{ConditionParams, Format};
 use concord_core::command::Condition;
 use concord_core::ids::Revision;
 use concord_core::{Document, Expression};
-use concord_kv::document::{document_from_json, document_to_json};
+use concord_kv::document::{document_to_json, packed_from_json};
 use concord_query::expression::Parameters;
+use concord_query::limits::PARAMETER_BYTES_MAX;
 use serde_json::value::RawValue;
 use utoipa::IntoParams;
 
@@ -19,6 +20,9 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::tag::version_of;
 use crate::respond::value::value_of;
 use concord_kv::ErrorKind;
+
+/// The longest text of `params`. It leaves room for escapes and spaces.
+const PARAMS_TEXT_BYTES_MAX: usize = 16 * PARAMETER_BYTES_MAX;
 
 /// The headers that can contain a condition. Used only in the OpenAPI document.
 #[derive(Debug, IntoParams)]
@@ -91,15 +95,28 @@ impl Conditions {
 
 /// Reads `params`: the values for names in expressions, as a JSON object.
 pub(crate) fn bindings(params: Option<&str>) -> ApiResult<BTreeMap<String, Document>> {
-    let reason = match params.map(document_from_json) {
-        None => return Ok(BTreeMap::new()),
-        Some(Ok(Document::Object(values))) => return Ok(values),
-        Some(Ok(_)) => String::new(),
-        Some(Err(error)) => format!(": {error}"),
+    let Some(text) = params else {
+        return Ok(BTreeMap::new());
     };
-    Err(ApiError::invalid_request(format!(
-        "`params` must be a JSON object{reason}"
-    )))
+    let too_large = || {
+        let message = format!(
+            "`params` is too large: the limit is {PARAMETER_BYTES_MAX} bytes for all values, so split the request"
+        );
+        ApiError::invalid_request(message).with("limit_bytes", PARAMETER_BYTES_MAX as u64)
+    };
+    let invalid = |reason: &str| ApiError::invalid_request(format!("`params` must be a JSON object{reason}"));
+    if text.len() > PARAMS_TEXT_BYTES_MAX {
+        return Err(too_large());
+    }
+    // The size is checked before there is a tree, which can take a hundred times the memory.
+    let packed = packed_from_json(text).map_err(|error| invalid(&format!(": {error}")))?;
+    if packed.len() > PARAMETER_BYTES_MAX {
+        return Err(too_large());
+    }
+    match Document::decode(&packed) {
+        Ok(Document::Object(values)) => Ok(values),
+        Ok(_) | Err(_) => Err(invalid("")),
+    }
 }
 
 /// Reads `where` and its `params`.

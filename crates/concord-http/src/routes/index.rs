@@ -9,6 +9,7 @@ use concord_core::ids::Revision;
 use concord_core::index::{IndexProgress, IndexStatus};
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_query::IndexCursor;
+use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as JsonValue;
 use serde_json::value::RawValue;
@@ -25,7 +26,8 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::record::in_page;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::scan::limit;
-use concord_kv::document::document_from_json;
+use concord_core::limits::INDEX_FIELDS_MAX;
+use concord_kv::document::packed_from_json;
 use concord_kv::index::{IndexValue, Lookup};
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
 use concord_kv::{Concord, Error};
@@ -471,20 +473,57 @@ fn value_of(name: &'static str, text: &str) -> ApiResult<IndexValue> {
     json_of(name, text).map(IndexValue::of)
 }
 
+/// The longest JSON of a value or a bound. A lookup makes many copies of it.
+const VALUE_TEXT_BYTES_MAX: usize = 1 << 20;
+
+/// A JSON array with at most as many items as an index has fields.
+struct Fields<'a>(Vec<&'a RawValue>);
+
+impl<'de> Deserialize<'de> for Fields<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Fields<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("an array")
+    }
+
+    /// The parser rejects an array whose further items stay unread.
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
+        while self.0.len() < INDEX_FIELDS_MAX
+            && let Some(field) = items.next_element()?
+        {
+            self.0.push(field);
+        }
+        Ok(self)
+    }
+}
+
 /// Reads a value from the query, where it is written as JSON.
 fn json_of(name: &'static str, text: &str) -> ApiResult<JsonValue> {
-    let is_field = |value: &JsonValue| !value.is_array() && !value.is_object();
-    let is_valid = |value: &JsonValue| match value.as_array() {
-        Some(fields) => fields.iter().all(is_field),
-        None => is_field(value) && !value.is_null(),
+    if text.len() > VALUE_TEXT_BYTES_MAX {
+        let message = format!(
+            "`{name}` of a lookup is over {VALUE_TEXT_BYTES_MAX} bytes: index a digest of such values"
+        );
+        return Err(ApiError::invalid_request(message).with("parameter", name.to_owned()));
+    }
+    let is_field = |field: &&RawValue| !field.get().starts_with(['[', '{']);
+    // The shape is checked before there is a tree, which can take a hundred times the memory of the text.
+    let is_valid = match serde_json::from_str::<Fields<'_>>(text) {
+        Ok(Fields(fields)) => fields.iter().all(is_field),
+        Err(_) => !text.trim_start().starts_with(['[', '{']) && text.trim() != "null",
     };
     // A document rejects an integer with more than 64 bits instead of rounding it.
-    let exact = document_from_json(text).ok();
-    let value = exact.and_then(|_| serde_json::from_str(text).ok());
-    value.filter(is_valid).ok_or_else(|| {
+    let is_exact = is_valid && packed_from_json(text).is_ok();
+    let value = is_exact.then(|| serde_json::from_str(text).ok()).flatten();
+    value.ok_or_else(|| {
         let message = format!(
-            "query parameter `{name}` must be a JSON string, number or bool such as \"a\" or 7, or an array of these, \
-             not `{text:.40}`"
+            "query parameter `{name}` must be a JSON string, number or bool such as \"a\" or 7, or an array of up to \
+             {INDEX_FIELDS_MAX} of these, not `{text:.40}`"
         );
         ApiError::invalid_request(message).with("parameter", name.to_owned())
     })
@@ -505,6 +544,7 @@ mod tests {
         assert_eq!(read("\"a\""), Some("a".into()));
         assert_eq!(read("7"), Some(7_i64.into()));
         assert_eq!(read("18446744073709551615"), Some(u64::MAX.into()));
+        assert!(read(" [1,2,3,4,5,6,7,8] ").is_some());
         assert_eq!(read("1.5"), Some(1.5.into()));
         assert_eq!(read("true"), Some(Literal::Bool(true).into()));
         assert_eq!(read(r#"["a", null, 7]"#), Some(("a", None::<u8>, 7).into()));
@@ -513,6 +553,7 @@ mod tests {
             "",
             "null",
             "[[1]]",
+            "[1,2,3,4,5,6,7,8,9]",
             "[18446744073709551616]",
             "{}",
             "NaN",

@@ -2,11 +2,14 @@
 
 pub(crate) mod bodies;
 
+use std::cell::Cell;
+
 use concord_api::{DeleteStep, RecordBody, TouchedBody};
 use concord_core::Timestamp;
 use concord_core::command::{Lifetime, PutItem, TouchItem};
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::{Key, KeyRange};
+use concord_core::limits::TXN_EXPRESSION_BYTES_MAX;
 use concord_core::reply::RequestPart;
 use concord_core::txn::{Compare, Keys, Operation, Operator, Test};
 use serde_json::value::RawValue;
@@ -27,7 +30,7 @@ use concord_kv::interface::clients::{
 };
 use concord_kv::interface::ttl_millis;
 use concord_kv::txn::StepResult;
-use concord_kv::{Concord, ErrorKind};
+use concord_kv::{Concord, Error, ErrorKind};
 
 fn one(key: &str) -> ApiResult<Key> {
     Key::copy_of(key.as_bytes()).map_err(|error| ApiError::new(ErrorKind::InvalidKey, error.to_string()))
@@ -59,7 +62,7 @@ fn lifetime(ttl: &RawValue) -> ApiResult<Lifetime> {
     }
 }
 
-fn read_tests(body: &CompareBody) -> ApiResult<Vec<Test>> {
+fn read_tests(body: &CompareBody, expression_bytes: &Cell<usize>) -> ApiResult<Vec<Test>> {
     let operator = body.op.map_or(Operator::Equal, Operator::from);
     let number = |test: fn(Operator, u64) -> Test, given: Option<u64>| given.map(|it| test(operator, it));
     let value = match &body.value {
@@ -75,12 +78,17 @@ fn read_tests(body: &CompareBody) -> ApiResult<Vec<Test>> {
     let predicate = predicate(
         body.only_where.as_deref(),
         body.params.as_deref().map(RawValue::get),
-    )?
-    .map(Test::Predicate);
+    )?;
+    if let Some(expression) = &predicate {
+        expression_bytes.set(expression_bytes.get() + expression.to_bytes().len());
+        if expression_bytes.get() > TXN_EXPRESSION_BYTES_MAX {
+            return Err(Error::expressions_too_large().into());
+        }
+    }
     let tests = [
         body.exists.map(Test::Exists),
         value,
-        predicate,
+        predicate.map(Test::Predicate),
         number(
             |op, it| Test::ModRevision(op, Revision::new(it)),
             body.mod_revision,
@@ -95,8 +103,12 @@ fn read_tests(body: &CompareBody) -> ApiResult<Vec<Test>> {
     Ok(tests.into_iter().flatten().collect())
 }
 
-fn read_check(db: &Concord, body: CompareBody) -> ApiResult<Check<'_>> {
-    let mut tests = read_tests(&body)?;
+fn read_check<'a>(
+    db: &'a Concord,
+    body: CompareBody,
+    expression_bytes: &Cell<usize>,
+) -> ApiResult<Check<'a>> {
+    let mut tests = read_tests(&body, expression_bytes)?;
     if tests.len() + body.count.iter().chain(&body.unchanged_since).count() != 1 {
         return Err(ApiError::invalid_request(
             "a compare must have exactly one of exists, value, mod_revision, create_revision, version, \
@@ -171,7 +183,11 @@ fn read_put<'a>(put: &PutStep) -> ApiResult<Step<'a>> {
     })
 }
 
-fn read_step(db: &Concord, body: OperationBody) -> ApiResult<Step<'_>> {
+fn read_step<'a>(
+    db: &'a Concord,
+    body: OperationBody,
+    expression_bytes: &Cell<usize>,
+) -> ApiResult<Step<'a>> {
     Ok(match body {
         OperationBody::Get(get) => Step::Plain(Operation::Get {
             keys: keys(get.key, get.prefix, get.start, get.end)?,
@@ -186,7 +202,7 @@ fn read_step(db: &Concord, body: OperationBody) -> ApiResult<Step<'_>> {
             key: one(&touch.key)?,
             lifetime: lifetime(&touch.ttl)?,
         })),
-        OperationBody::Txn(nested) => Step::Nested(read_txn(db, nested)?),
+        OperationBody::Txn(nested) => Step::Nested(read_txn(db, nested, expression_bytes)?),
         OperationBody::Add(add) => {
             let ttl = add.initial_ttl.map(|raw| body::length("initial_ttl", &raw));
             Step::Add {
@@ -200,11 +216,18 @@ fn read_step(db: &Concord, body: OperationBody) -> ApiResult<Step<'_>> {
     })
 }
 
-fn read_txn(db: &Concord, body: TxnBody) -> ApiResult<Commit<'_>> {
+/// `expression_bytes` counts the expressions of all levels.
+fn read_txn<'a>(db: &'a Concord, body: TxnBody, expression_bytes: &Cell<usize>) -> ApiResult<Commit<'a>> {
     Ok(Commit::new(
-        each(RequestPart::Compare, body.compare, |check| read_check(db, check))?,
-        each(RequestPart::Success, body.success, |step| read_step(db, step))?,
-        each(RequestPart::Failure, body.failure, |step| read_step(db, step))?,
+        each(RequestPart::Compare, body.compare, |check| {
+            read_check(db, check, expression_bytes)
+        })?,
+        each(RequestPart::Success, body.success, |step| {
+            read_step(db, step, expression_bytes)
+        })?,
+        each(RequestPart::Failure, body.failure, |step| {
+            read_step(db, step, expression_bytes)
+        })?,
     ))
 }
 
@@ -271,6 +294,8 @@ pub(crate) async fn txn(
 
 /// Runs a transaction, and answers with its results.
 pub(crate) async fn commit(app: &App, body: TxnBody, options: CommitOptions) -> ApiResult {
-    let done = read_txn(&app.concord, body)?.run(&app.concord, options).await?;
+    let done = read_txn(&app.concord, body, &Cell::new(0))?
+        .run(&app.concord, options)
+        .await?;
     ok(answer(&done), done.revision)
 }

@@ -64,7 +64,7 @@ pub(super) fn encode_value(value: &Value, out: &mut Vec<u8>) {
 
 pub(super) fn decode_expression(reader: &mut Reader<'_>) -> Result<Expression, DecodeError> {
     let start = reader.offset();
-    let expression = Expression::decode(reader.bytes()?);
+    let expression = Expression::decode(reader.expression()?);
     let expression = expression.map_err(|error| DecodeError {
         what: error.what,
         offset: start,

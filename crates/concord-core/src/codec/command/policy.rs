@@ -173,6 +173,10 @@ pub(super) fn decode_guarded(
         return Err(reader.error("missing guard").into());
     };
     reader.rest();
-    let command = Box::new(Command::decode_at(&request, machine)?);
+    let command = Box::new(Command::decode_within(
+        &request,
+        machine,
+        reader.expression_bytes_left(),
+    )?);
     Ok(Command::Guarded { guard, command })
 }

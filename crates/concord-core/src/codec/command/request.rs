@@ -9,12 +9,15 @@ use super::{
     CommandError, EDIT_POLICY, EXTENDED, FIFTH, FOURTH, GUARDED, IDEMPOTENT, KEEP_LIFETIME, RESTORE_ABORT,
     RESTORE_BEGIN, SCOPED, SIXTH, TENTH, VERSION, WRITE_ID, decode_flags, policy, trace,
 };
-use crate::codec::reader::Reader;
+use crate::codec::reader::{EXPRESSIONS_TOO_LARGE, Reader};
 use crate::codec::writer;
 use crate::command::Command;
+use crate::error::Error;
 use crate::idempotency::IdempotencyKey;
 use crate::ids::LogIndex;
+use crate::limits::TXN_EXPRESSION_BYTES_MAX;
 use crate::policy::Guard;
+use crate::reply::Rejection;
 use crate::request::{Idempotency, Request, WriteId, can_keep_lifetime};
 use crate::settings::Scope;
 use crate::txn::extension::Extension;
@@ -61,10 +64,37 @@ impl Request {
     ///
     /// Those of [`Command::decode`].
     pub fn decode(bytes: &Bytes) -> Result<Self, CommandError> {
+        Self::decode_within(bytes, usize::MAX)
+    }
+
+    /// Decodes the request of a client.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Command::decode`], and `batch_too_large` if its expressions exceed [`TXN_EXPRESSION_BYTES_MAX`].
+    pub fn decode_of_client(bytes: &Bytes) -> Result<Self, Error> {
+        Self::decode_within(bytes, TXN_EXPRESSION_BYTES_MAX).map_err(|error| {
+            let mut cause = &error;
+            while let CommandError::InPart { cause: inner, .. } = cause {
+                cause = inner;
+            }
+            if matches!(cause, CommandError::Malformed(malformed) if malformed.what == EXPRESSIONS_TOO_LARGE)
+            {
+                return Error::expressions_too_large();
+            }
+            Rejection::from(error).into()
+        })
+    }
+
+    fn decode_within(bytes: &Bytes, expression_bytes_max: usize) -> Result<Self, CommandError> {
         let (trace, rest) = trace::take_off(bytes)?.unzip();
         let bytes = rest.as_ref().unwrap_or(bytes);
         let (guard, rest) = Guard::take_off(bytes)?.unzip();
-        let inner = Self::decode_inner(rest.as_ref().unwrap_or(bytes), MachineVersion::NEWEST)?;
+        let inner = Self::decode_inner_within(
+            rest.as_ref().unwrap_or(bytes),
+            MachineVersion::NEWEST,
+            expression_bytes_max,
+        )?;
         Ok(Self {
             trace,
             guard,
@@ -74,6 +104,14 @@ impl Request {
 
     /// Decodes the bytes after the guard like a program whose newest machine version is `machine` (I24).
     pub(crate) fn decode_inner(bytes: &Bytes, machine: MachineVersion) -> Result<Self, CommandError> {
+        Self::decode_inner_within(bytes, machine, usize::MAX)
+    }
+
+    fn decode_inner_within(
+        bytes: &Bytes,
+        machine: MachineVersion,
+        expression_bytes_max: usize,
+    ) -> Result<Self, CommandError> {
         let is_fourth = machine >= MachineVersion::FOURTH;
         let mut reader = Reader::new(bytes);
         let (idempotency, rest) = match reader.array() {
@@ -113,7 +151,7 @@ impl Request {
             }
             _ => (None, rest),
         };
-        let command = Command::decode_at(&bytes.slice_ref(rest), machine)?;
+        let command = Command::decode_within(&bytes.slice_ref(rest), machine, expression_bytes_max)?;
         if keeps_since
             .is_some_and(|version| !can_keep_lifetime(&command) || version != version_that_keeps(&command))
         {

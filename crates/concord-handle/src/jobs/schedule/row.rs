@@ -17,6 +17,7 @@ const FIXED_REPEAT_GUARD: Millis = Millis::new(86_400_000);
 /// How far two versions of the rules of a time zone can differ.
 const ZONE_SHIFT_MAX: Millis = Millis::new(2 * 3_600_000);
 
+/// A schedule without its job, which `stored` keeps packed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Row {
     pub(super) format: u32,
@@ -24,7 +25,6 @@ pub(super) struct Row {
     pub(super) next: Timestamp,
     /// When the last tick was made.
     last: Timestamp,
-    pub(super) job: serde_json::Value,
     #[serde(default)]
     pub(super) skips_overlaps: bool,
     /// The next tick, if its time is `next`.
@@ -63,11 +63,10 @@ impl Head {
 }
 
 impl Row {
-    /// Returns the row with this schedule and this job.
+    /// Returns the row with this schedule.
     pub(super) fn ensured(
         stored: Option<Self>,
         Schedule(rule, overlaps): &Schedule,
-        job: serde_json::Value,
         now: Timestamp,
     ) -> Result<Self, Error> {
         let is_new = stored.is_none();
@@ -76,14 +75,12 @@ impl Row {
             rule: rule.clone(),
             next: now,
             last: Timestamp::default(),
-            job: serde_json::Value::Null,
             skips_overlaps: false,
             planned: None,
             ticked: None,
             job_due: None,
         });
         row.format = FORMAT;
-        row.job = job;
         row.skips_overlaps = *overlaps == Overlaps::Skip;
         if is_new || row.rule != *rule {
             row.rule = rule.clone();
@@ -178,7 +175,7 @@ mod tests {
     }
 
     fn row(schedule: &Schedule) -> Row {
-        Row::ensured(None, schedule, serde_json::Value::Null, at(0)).unwrap()
+        Row::ensured(None, schedule, at(0)).unwrap()
     }
 
     fn nightly() -> Row {

@@ -10,12 +10,14 @@ use std::pin::pin;
 use concord_core::ids::{Millis, Timestamp};
 use concord_core::key::Key;
 use concord_core::record::Record;
+use concord_core::value::Value;
 use concord_query::queue::{DEAD, JOB, SCHEDULE};
 use concord_value::ToDoc as _;
 use futures::TryStreamExt as _;
 
 use super::row::{Head, Row};
-use crate::concord::{Concord, IntoValue as _};
+use super::stored::{self, Stored};
+use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
 use crate::jobs::Enqueue;
 use crate::jobs::stored::{FORMAT, Keys, NEVER, NOW};
@@ -184,11 +186,12 @@ pub(super) fn report_correction(keys: &Keys, name: &str, wrong: Option<Timestamp
 
 /// Makes the tick of a schedule if it is due, and otherwise checks its time. `None`: the schedule was deleted.
 async fn tick(db: &Concord, keys: &Keys, name: &str) -> Result<Option<Outcome>, Error> {
-    let table = db.table::<Row>(keys.of(SCHEDULE, ""));
+    let key = Key::new(keys.of(SCHEDULE, name))?;
     let ticked = db.transaction(async |tx| {
-        let Some(mut row) = tx.get(&table, name).await? else {
+        let Some(before) = Stored::read(tx, &key).await? else {
             return Ok(None);
         };
+        let mut row = before.row.clone();
         if row.format != FORMAT {
             return Err(Error::new(
                 ErrorKind::Unsupported,
@@ -205,14 +208,14 @@ async fn tick(db: &Concord, keys: &Keys, name: &str) -> Result<Option<Outcome>, 
             row.next <= now,
         );
         if is_due {
-            outcome.is_skipped = !add_job(tx, keys, name, &mut row).await?;
+            outcome.is_skipped = !add_job(tx, keys, name, &mut row, &before.job).await?;
             // I29: another tick of this time has read the same row, so only one of them commits.
             row.advance(now)?;
         } else {
             outcome.wrong = row.correct(now)?;
         }
         if is_due || outcome.wrong.is_some() {
-            tx.put(&table, name, &row)?;
+            stored::write(tx, &key, Some(&before), &row, &before.job)?;
         }
         outcome.next = row.next;
         Ok(Some(outcome))
@@ -221,18 +224,14 @@ async fn tick(db: &Concord, keys: &Keys, name: &str) -> Result<Option<Outcome>, 
 }
 
 /// Enqueues the job of the next tick. Returns `false` if the tick is skipped.
-async fn add_job(tx: &Tx, keys: &Keys, name: &str, row: &mut Row) -> Result<bool, Error> {
+async fn add_job(tx: &Tx, keys: &Keys, name: &str, row: &mut Row, job: &Value) -> Result<bool, Error> {
     if let Some(due) = row.job_due.filter(|_| row.skips_overlaps) {
         let key = |part| Key::new(keys.of(part, &format!("{name}@{due}")));
         if tx.has(key(JOB)?).await? && !tx.has(key(DEAD)?).await? {
             return Ok(false);
         }
     }
-    let job = Enqueue::new(
-        tx.concord(),
-        Ok((keys.clone(), crate::Doc(&row.job).into_value()?)),
-    )
-    .within(tx);
+    let job = Enqueue::new(tx.concord(), Ok((keys.clone(), job.clone()))).within(tx);
     job.id(format!("{name}@{}", row.next)).of_tick(row.next).await?;
     row.job_due = Some(row.next);
     Ok(true)

@@ -1,6 +1,7 @@
 //! Requests for the jobs of a queue: list, show, cancel and clear.
 
 use concord_api::{Format, ValueBody};
+use concord_core::document::packed::{Head, head};
 use concord_kv::interface::clients::{JobOutcome, JobStep};
 use concord_kv::jobs::{Enqueued, JobInfo, JobPage, JobState};
 use concord_kv::{Concord, Error, ErrorKind, Queue, ToDoc as _};
@@ -73,7 +74,12 @@ struct Headers {
 impl TaskBody {
     /// Returns the task that a job carries, or `None` for any other job.
     pub fn of(job: &JobInfo) -> Option<Self> {
-        let envelope: Envelope = job.value.as_ref()?.to_doc().ok()?;
+        let value = job.value.as_ref()?;
+        // A failed conversion reads the whole value again, to name the cause.
+        if !matches!(head(value.bytes()), Some((Head::Map(_), _))) {
+            return None;
+        }
+        let envelope: Envelope = value.to_doc().ok()?;
         if envelope.format != 1 {
             return None;
         }
@@ -212,7 +218,7 @@ impl From<Enqueued> for EnqueuedBody {
     }
 }
 
-/// Reads the JSON of a job by the rules for documents.
+/// Reads the JSON of a job by the rules for documents: for the command line. A node keeps the value packed.
 ///
 /// # Errors
 ///

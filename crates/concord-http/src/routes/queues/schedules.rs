@@ -1,13 +1,12 @@
 //! Requests for the schedules of a queue: ensure, list and delete.
 
-use concord_api::DurationBody;
+use concord_api::{DurationBody, Format};
 use concord_kv::jobs::{Schedule, ScheduleInfo};
 use concord_kv::{Concord, Error, ErrorKind};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::jobs::job_value;
 use super::millis;
 use crate::extract::app::App;
 use crate::extract::body::{Json, length};
@@ -15,6 +14,7 @@ use crate::extract::idempotency::Bare;
 use crate::extract::params::NoQuery;
 use crate::respond::answer::{Ok as Success, unversioned};
 use crate::respond::error::{ApiError, ApiResult};
+use crate::respond::value::value_of;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::hold::{PathInstance, PathName};
 
@@ -118,11 +118,11 @@ pub(crate) async fn ensure_schedule(
     if body.skip_overlaps {
         schedule = schedule.skip_overlaps();
     }
-    let job = job_value(body.value.get())?;
+    let job = value_of(&body.value, Some(Format::Document))?;
     let next = millis(
         app.concord
-            .queue(queue)
-            .ensure_schedule(&name, schedule, &job)
+            .queue::<()>(queue)
+            .ensure_packed_schedule(&name, schedule, job)
             .await?,
     );
     unversioned(EnsuredScheduleBody { name, next })

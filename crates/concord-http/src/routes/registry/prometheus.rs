@@ -11,6 +11,7 @@ use concord_api::ValueBody;
 use concord_kv::recipes::Instance;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::extract::app::{App, ReadParams};
@@ -89,12 +90,47 @@ pub(crate) async fn prometheus_targets(
     ))
 }
 
+/// The longest JSON that becomes a tree, which can take a hundred times its memory.
+const TREE_BYTES_MAX: usize = 64 << 10;
+
+/// The fields of a value that describe a target.
+#[derive(Deserialize)]
+struct TargetFields<'a> {
+    #[serde(borrow)]
+    address: Option<&'a RawValue>,
+    #[serde(borrow)]
+    port: Option<&'a RawValue>,
+    #[serde(borrow)]
+    labels: Option<&'a RawValue>,
+}
+
+/// Parses the JSON of an instance. Of a large one, it keeps only the fields of a target that are not large themselves.
+fn target_of(json: &str) -> Option<Json> {
+    if json.len() <= TREE_BYTES_MAX {
+        return serde_json::from_str(json).ok();
+    }
+    let TargetFields {
+        address,
+        port,
+        labels,
+    } = serde_json::from_str(json).ok()?;
+    let small = [("address", address), ("port", port), ("labels", labels)]
+        .into_iter()
+        .filter_map(|(name, field)| {
+            let json = field
+                .map(RawValue::get)
+                .filter(|json| json.len() <= TREE_BYTES_MAX)?;
+            Some((name, serde_json::from_str::<Json>(json).ok()?))
+        });
+    Some(small.collect())
+}
+
 fn group_of(service: &str, instance: &Instance) -> Option<TargetGroup> {
     let value = match instance.value.as_text() {
         // The command line registers a document as text.
-        Some(text) => serde_json::from_str(text).unwrap_or_else(|_| Json::from(text)),
+        Some(text) => target_of(text).or_else(|| (text.len() <= TREE_BYTES_MAX).then(|| Json::from(text)))?,
         None if instance.value.format() == concord_core::value::ValueFormat::Binary => return None,
-        None => serde_json::to_value(ValueBody::new(&instance.value)).ok()?,
+        None => target_of(&serde_json::to_string(&ValueBody::new(&instance.value)).ok()?)?,
     };
     let mut group = TargetGroup::of(&value)?;
     group

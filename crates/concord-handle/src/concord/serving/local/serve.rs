@@ -6,7 +6,6 @@ use bytes::Bytes;
 use concord_core::IdempotencyKey;
 use concord_core::command::Command;
 use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
-use concord_core::reply::Rejection;
 use concord_core::request::Request;
 use concord_core::wire::{DecodeError, Input, Wire};
 use concord_node::{LocalNode, room};
@@ -70,7 +69,7 @@ impl Local {
         let (packing, request) = <(CompressionMode, Bytes)>::read(&mut input).map_err(malformed)?;
         input.end().map_err(malformed)?;
         // Decoding checks keys, values, expressions and counts, as apply does.
-        let mut request = Request::decode(&request).map_err(Rejection::from)?;
+        let mut request = Request::decode_of_client(&request)?;
         check_request(&mut request)?;
         self.check_not_cut_off()?;
         request.admit_long_lists();
