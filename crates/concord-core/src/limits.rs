@@ -65,6 +65,10 @@ pub const DELETE_RANGE_KEYS_MAX: usize = 1_000_000;
 /// The maximum number of expression evaluations in a transaction.
 pub const TXN_EVALUATIONS_MAX: usize = 128;
 
+/// The maximum encoded bytes of all expressions in a client's transaction. Their trees take up to 32 times this memory. A node
+/// checks this where it receives the request, and apply does not.
+pub const TXN_EXPRESSION_BYTES_MAX: usize = TXN_EVALUATIONS_MAX * EXPRESSION_BYTES_MAX;
+
 /// The maximum bytes of keys and values in the reply to a transaction.
 pub const TXN_REPLY_BYTES_MAX: usize = 16 << 20;
 
@@ -208,8 +212,8 @@ pub(crate) const INDEX_STEPS_MAX: u64 = 1 << 25;
 /// The maximum number of steps in the path of an index.
 pub const INDEX_PATH_STEPS_MAX: usize = 32;
 
-/// The number of bytes by which an index distinguishes strings. Longer strings with the same beginning count
-/// as one value.
+/// The number of bytes of a string that an index entry has. A unique index takes longer strings with the same beginning
+/// as one value. Lookups and queries compare the whole strings.
 pub const INDEX_VALUE_BYTES_MAX: usize = 512;
 
 /// The maximum number of values that an index stores for one record. It rejects a record with more. An index

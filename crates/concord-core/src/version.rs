@@ -53,7 +53,8 @@ impl MachineVersion {
     /// The first version in which a transaction can grant a lease, a timely renewal does not count against a rate, and voters
     /// report full disks.
     pub const TENTH: Self = Self(10);
-    /// The first version in which a cluster records that it is protected, and a new tenant takes no keys unasked.
+    /// The first version in which a cluster records that it is protected, a new tenant takes no keys unasked, and arithmetic
+    /// mixes integers and fractions.
     pub const ELEVENTH: Self = Self(11);
 
     /// Wraps a number.
@@ -186,7 +187,8 @@ pub const SUPPORTED: &[Features] = &[
     Features {
         version: MachineVersion::ELEVENTH,
         release: Release::new(0, 12, 0),
-        what: "a protected cluster stays protected, and a new tenant takes existing keys only if it adopts them",
+        what: "a protected cluster stays protected, a new tenant takes existing keys only if it adopts them, and arithmetic \
+               mixes integers and fractions",
     },
 ];
 

@@ -192,6 +192,8 @@ calls! { local:
 
     40 Reads whole_indexes[plan](name: Option<IndexName>) -> Answer<Vec<WholeStatus>>
         = local.whole_indexes(plan, name);
+    41 Reads index_mixes_numbers[plan](name: IndexName, keys: KeyRange) -> bool
+        = later!(local.index_mixes_numbers(plan, name, keys));
 
     50 Reads tenant(id: String) -> Tenant
         = later!(local.tenant(&id));
@@ -269,6 +271,8 @@ calls! { local:
     #[cfg_attr(not(any(test, feature = "embedded")), expect(dead_code, reason = "only a guest sends it"))]
     94 Reads poll_position[plan](digest: Bytes, first: Bytes) -> (u64, bool)
         = later!(local.poll_position(plan, digest, first));
+    95 Reads key_of_lease[plan](key: Key, lease: LeaseId) -> Answer<Option<(Revision, bool)>>
+        = local.key_of_lease(plan, key, lease);
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

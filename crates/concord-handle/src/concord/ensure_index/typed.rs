@@ -185,7 +185,11 @@ async fn check_written(
     if unwritten.is_empty() || needs_one && unwritten.len() < missing.len() {
         return Ok(());
     }
-    let rows = stored_rows(concord, index).await?;
+    let rows = match stored_rows(concord, index).await {
+        // An administrator need not have the right to read the rows.
+        Err(error) if error.kind() == ErrorKind::Forbidden => Vec::new(),
+        rows => rows?,
+    };
     let has_entries = has_entries(concord, index).await;
     for path in unwritten {
         if !has_entries && !rows.iter().any(|stored| has(stored, path)) {
