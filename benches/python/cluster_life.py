@@ -273,7 +273,7 @@ def syncs_of_free_lock(node: Node, has_lease: bool, has_key: bool) -> int:
     holder = {"lease": node.data("POST", "/leases", {"ttl": "10m"})["id"]} if has_lease else {"ttl": "1m"}
     before = node.syncs()
     held = node.data("POST", "/locks/free", holder | {"wait": "5s"}, headers())
-    released = node.data("DELETE", f"/locks/free?lease={held['lease']}", None, headers())
+    released = node.data("DELETE", f"/locks/free?lease={held['lease']}&token={held['token']}", None, headers())
     if released["revision"] <= held["token"]:
         raise RuntimeError(f"the release has written nothing: {held}, {released}")
     return node.syncs() - before

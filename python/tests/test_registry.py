@@ -42,10 +42,16 @@ def test_renewals_keep_an_instance_and_its_end_leaves_no_lease(remote, node):
         registration.update(1)
 
 
+def deregister(node, lease):
+    path = "/services/web/instances/a"
+    token = node.call("POST", f"{path}/keep_alive", {"lease": lease})["token"]
+    node.call("DELETE", f"{path}?lease={lease}&token={token}")
+
+
 REMOVALS = {
     "its key is deleted": lambda node, lease: node.call("DELETE", "/kv/service:web%23a"),
     "its lease is revoked": lambda node, lease: node.call("DELETE", f"/leases/{lease}"),
-    "it is deregistered": lambda node, lease: node.call("DELETE", f"/services/web/instances/a?lease={lease}"),
+    "it is deregistered": deregister,
 }
 
 

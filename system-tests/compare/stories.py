@@ -60,8 +60,8 @@ def stories_of_holders() -> Iterator[list[str]]:
                 *beginning,
                 f"{method} {path} {{{lease}{value}}} > lease=lease",
                 *uses,
-                f'POST {path}/keep_alive {{"lease":"$lease"}}',
-                f"DELETE {path}?lease=$lease",
+                f'POST {path}/keep_alive {{"lease":"$lease"}} > fence=token',
+                f"DELETE {path}?lease=$lease&token=$fence",
                 "GET /leases/$lease",
             ]
 

@@ -119,7 +119,7 @@ def test_a_late_acquisition_with_a_key_does_not_follow_its_release(node, name, w
     request = ("POST", name, body_for(name, lease=lease, **wait), new_key())
     token = succeed(node, *request)["token"]
     assert succeed(node, *request)["token"] == token
-    succeed(node, "DELETE", f"{name}?lease={lease}")
+    succeed(node, "DELETE", f"{name}?lease={lease}&token={token}")
 
     assert send(node, *request).status in (404, 412)
     assert not is_taken(node, name)
@@ -133,7 +133,7 @@ def test_polls_with_one_key_get_a_free_lock_once(node, has_own_lease):
     succeed(node, "DELETE", f"/locks/x?lease={holder['lease']}")
     held = succeed(node, *poll)
     assert succeed(node, *poll)["token"] == held["token"]
-    succeed(node, "DELETE", f"/locks/x?lease={held['lease']}")
+    succeed(node, "DELETE", f"/locks/x?lease={held['lease']}&token={held['token']}")
 
     assert send(node, *poll).status in (404, 412)
     assert not is_taken(node, "/locks/x")
@@ -144,7 +144,7 @@ def test_one_key_serves_an_acquisition_its_repeat_without_a_wait_and_its_release
     key = new_key()
     token = succeed(node, "POST", "/locks/x", {"lease": lease, "wait": "1s"}, key)["token"]
     assert succeed(node, "POST", "/locks/x", {"lease": lease}, key)["token"] == token
-    succeed(node, "DELETE", f"/locks/x?lease={lease}", headers=key)
+    succeed(node, "DELETE", f"/locks/x?lease={lease}&token={token}", headers=key)
     assert not is_taken(node, "/locks/x")
 
 

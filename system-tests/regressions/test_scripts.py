@@ -131,8 +131,8 @@ def test_an_import_of_equal_records_changes_nothing(node, remote, tmp_path):
 
 def test_the_lease_of_a_client_outlives_the_release_of_its_lock(node):
     lease = node.call("POST", "/leases", {"ttl": "10m"})["id"]
-    node.call("POST", "/locks/a", {"lease": lease})
-    node.call("DELETE", f"/locks/a?lease={lease}")
+    token = node.call("POST", "/locks/a", {"lease": lease})["token"]
+    node.call("DELETE", f"/locks/a?lease={lease}&token={token}")
     node.call("POST", "/locks/b", {"lease": lease})
     assert node.call("GET", "/locks/a").get("holder") is None
     assert node.call("GET", "/locks/b")["holder"]["lease"] == lease

@@ -218,14 +218,14 @@ pub enum Read<'a> {
     GetMany(&'a [Key]),
     /// The versions of a key.
     History(&'a [u8]),
-    /// A range of keys. The answer omits keys that the caller may not read.
+    /// A range of keys. The answer omits keys that the caller may not read. It is denied if the caller may read none of them.
     Scan(&'a KeyRange),
     /// Keys and ranges of which the answer omits nothing. The read is denied if the caller may not read every key
     /// in them.
     Whole(&'a [Keys]),
     /// A lookup in the index of this name. The answer omits keys that the caller may not read.
     Lookup(&'a str),
-    /// A query of keys in this range. The answer omits keys that the caller may not read.
+    /// A query of keys in this range. It omits keys and is denied like a scan.
     Query(&'a KeyRange),
     /// The plan of a query of keys in this range. It counts the records that the query would read, so nothing
     /// can be omitted.
@@ -472,8 +472,12 @@ impl Request for Read<'_> {
         }
     }
 
-    /// A watch that can see no key would wait for ever.
+    /// A watch that can see no key would wait for ever, and such a scan or query would look as if there were no keys.
     fn needs_part_of(&self) -> Option<&KeyRange> {
+        if let Self::Scan(range) | Self::Query(range) = self {
+            // An empty range is empty for every caller.
+            return (!range.is_empty()).then_some(range);
+        }
         let Self::Watch(Place::Range(range)) = self else {
             return None;
         };
