@@ -13,5 +13,11 @@ pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// With `true`, a client with its own lease keeps its place in the queue of a lock or an election when its `wait` is over.
 pub const STAY_QUEUED: &str = "x-concord-stay-queued";
 
+/// In the download of a new backup, which is always plain: the id of the key with which the node encrypts its own backups,
+/// or [`NO_BACKUP_KEY`].
+pub const BACKUP_KEY: &str = "x-concord-backup-key";
+/// The value of [`BACKUP_KEY`] from a node without a key.
+pub const NO_BACKUP_KEY: &str = "none";
+
 /// The id of the last event that a client has received. The stream continues after it.
 pub const LAST_EVENT_ID: &str = "last-event-id";

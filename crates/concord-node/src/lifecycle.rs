@@ -4,6 +4,7 @@
 //! `concord-raft`.
 
 pub(crate) mod background;
+pub(crate) mod client_writes;
 pub(crate) mod compose;
 pub mod directory;
 pub(crate) mod first_token;

@@ -78,7 +78,7 @@ mod tests {
     const READ: Permissions = Permissions::of(&[Permission::Read]);
 
     #[test]
-    fn acls_narrow_a_built_in_role_until_the_last_one_is_deleted() {
+    fn acls_narrow_a_built_in_role_and_the_last_one_stays() {
         let mut stored = Stored::default();
         stored.token(1, Permissions::NONE, &["viewer"]);
         stored.token(2, Permissions::NONE, &["viewer", "editor"]);
@@ -110,17 +110,17 @@ mod tests {
         assert!(stored.policy().role(&viewer).unwrap().is_builtin);
         assert_eq!(stored.policy().roles(None, 10).unwrap(), []);
 
+        let refused = stored.policy().delete_acl(&viewer, &users);
+        assert!(matches!(refused, Err(PolicyError::Protected { .. })));
+        let all = Pattern::new("*").unwrap();
+        stored
+            .change(|policy| policy.set_acl(&viewer, &all, READ))
+            .unwrap();
         let edits = stored.policy().delete_acl(&viewer, &users).unwrap();
         assert_eq!(
             stored.policy().differences(&PolicyChange::new(0, edits), true),
-            [
-                "role viewer: ACL at `users:*` removed",
-                "role viewer: read at every key"
-            ]
+            ["role viewer: ACL at `users:*` removed"]
         );
-        stored
-            .change(|policy| policy.delete_acl(&viewer, &users))
-            .unwrap();
         assert_eq!(rights_at(&stored, "orders:1"), READ);
         for fixed in ["admin", "none"] {
             let refused = stored.policy().set_acl(&name(fixed), &users, READ);

@@ -190,7 +190,7 @@ pub(crate) enum AclCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Delete an ACL of a role. The last ACL of a custom role cannot be deleted.
+    /// Delete an ACL of a role. The last ACL of a role cannot be deleted.
     ///
     /// Role and pattern can have either order. If both could be the name of a role, `acl delete` takes the role
     /// first, and `cluster acl delete` the pattern.

@@ -342,8 +342,8 @@ impl Concord {
         .await
     }
 
-    /// Removes an ACL from a role. The last ACL of a custom role cannot be removed, because the role would then apply to
-    /// all keys. Without their last ACL, `editor` and `viewer` do apply to all keys again.
+    /// Removes an ACL from a role. The last one cannot be removed, because the role would then apply to all keys. To widen
+    /// a role, set an ACL with the pattern `*`.
     ///
     /// # Errors
     ///

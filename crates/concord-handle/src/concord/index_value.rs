@@ -7,7 +7,6 @@ use concord_value::{Doc, IntoValue as _};
 use serde::Serialize;
 
 use crate::error::Error;
-use crate::table::Time;
 
 /// A value to look up: a boolean, number, text or bytes, or a tuple of these for an index of several fields. Numbers
 /// are compared by their exact value. There is no conversion between types: `"1"` is not `1`.
@@ -21,7 +20,7 @@ pub struct IndexValue(Result<Literal, String>, Content);
 pub(super) struct Content {
     fields: u32,
     pub(super) has_bytes: bool,
-    /// One bit for each field, from the lowest, that is set for a [`Time`].
+    /// One bit for each field, from the lowest, that is set for a [`Time`](crate::table::Time).
     times: u32,
 }
 
@@ -105,6 +104,11 @@ impl IndexValue {
         Self(literal, content)
     }
 
+    /// Returns the value of a time, in microseconds since 1970.
+    pub(crate) fn of_time(micros: i64) -> Self {
+        Self(integer(micros).0, Content::TIME)
+    }
+
     pub(super) const fn content(&self) -> Content {
         self.1
     }
@@ -176,12 +180,6 @@ impl From<f64> for IndexValue {
             finite.ok_or_else(|| "a float in a lookup must be finite".into()),
             Content::JSON,
         )
-    }
-}
-
-impl From<Time> for IndexValue {
-    fn from(time: Time) -> Self {
-        Self(integer(time.as_micros()).0, Content::TIME)
     }
 }
 

@@ -4,6 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
+use crate::concord::IndexValue;
+
 /// A point in time in a row, stored as whole microseconds since 1970 in UTC.
 ///
 /// Equal times are equal numbers, whatever their time zones are, and an earlier time is a smaller number. The forms that
@@ -59,5 +61,11 @@ impl From<Time> for SystemTime {
             _ => Self::UNIX_EPOCH.checked_sub(distance),
         };
         time.unwrap_or(Self::UNIX_EPOCH)
+    }
+}
+
+impl From<Time> for IndexValue {
+    fn from(time: Time) -> Self {
+        Self::of_time(time.0)
     }
 }

@@ -201,8 +201,10 @@ async fn one_stored_row_with_an_alias_needs_an_index_of_both_names() {
         email: String,
     }
     let db = open().await;
-    let rows = (0..1_200).map(|id| (format!("t:{id:04}"), format!(r#"{{"email": "{id}"}}"#)));
-    db.put_many(rows).await.unwrap();
+    for first in [0, 400, 800] {
+        let rows = (first..first + 400).map(|id| (format!("t:{id:04}"), format!(r#"{{"email": "{id}"}}"#)));
+        db.put_many(rows).await.unwrap();
+    }
     assert!(verdict::<Row>(&db, "$.email", true).await.starts_with("warning"));
     db.put("t:0600", r#"{"mail": "600"}"#).await.unwrap();
     for is_unique in [true, false] {

@@ -479,7 +479,7 @@ pub(crate) async fn list_acls(app: App, Query(params, _, _): Query<RoleParams>) 
     unversioned(acls(&role))
 }
 
-/// Deletes an ACL of a role. The last ACL of a custom role cannot be deleted.
+/// Deletes an ACL of a role. The last ACL of a role cannot be deleted.
 #[utoipa::path(
     delete, path = "/api/v1/acls", tag = "access",
     params(IdempotencyParams, AclParams),

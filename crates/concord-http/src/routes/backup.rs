@@ -8,6 +8,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
 use concord_api::Consistency;
+use concord_api::header::{BACKUP_KEY, NO_BACKUP_KEY};
 use concord_raft::backup::BackupBytes;
 use futures::stream;
 use serde::Deserialize;
@@ -116,7 +117,14 @@ pub(crate) async fn list(app: App, _: NoQuery) -> ApiResult {
         ReadRefusals))]
 pub(crate) async fn now(app: App, Query(params, ..): Query<StreamParams>) -> ApiResult {
     let (name, revision, pieces) = app.concord.stream_backup(consistency(params.consistency)).await?;
-    let answer = with_body(Body::from_stream(pieces), octets(), revision);
+    let mut answer = with_body(Body::from_stream(pieces), octets(), revision);
+    // A guest does not know the keys of its owner.
+    if let Ok(node) = app.concord.node() {
+        let key_id = node.service().backups().key_id();
+        if let Ok(value) = HeaderValue::try_from(key_id.as_deref().unwrap_or(NO_BACKUP_KEY)) {
+            answer.headers_mut().insert(BACKUP_KEY, value);
+        }
+    }
     Ok(named(answer, &name))
 }
 

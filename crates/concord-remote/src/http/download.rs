@@ -72,6 +72,11 @@ impl Client {
 }
 
 impl Download {
+    /// Returns a header of the answer, if it is text.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.response.headers().get(name)?.to_str().ok()
+    }
+
     /// Returns the next bytes, or `None` at the end.
     ///
     /// # Errors

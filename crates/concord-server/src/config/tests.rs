@@ -438,8 +438,8 @@ fn a_root_token_without_authentication_is_a_warning() {
     let variable = [("CONCORD_ROOT_TOKEN", secret.as_str())];
     for (toml, variables, count) in [
         ("", &[][..], 0),
-        ("", &variable[..], 1),
-        ("auth.root_token_file = \"t\"\n", &[][..], 1),
+        ("auth.mode = \"off\"\n", &variable[..], 1),
+        ("auth.mode = \"off\"\nauth.root_token_file = \"t\"\n", &[][..], 1),
         ("auth.mode = \"on\"\n", &variable[..], 0),
         ("auth.recover_root = true\n", &variable[..], 0),
     ] {

@@ -61,7 +61,7 @@ async fn d_sec_9_a_tenant_is_made_and_removed_as_a_whole() {
     );
 
     // D-SEC-7: a token of the tenant that was has nothing of the one that is.
-    tenants.create("acme").await.unwrap();
+    tenants.create("acme").adopt_keys().await.unwrap();
     assert_eq!(acme.get("acme:1").await.unwrap_err().kind(), ErrorKind::Forbidden);
     assert_eq!(
         tenants.usage("acme").await.unwrap().keys,

@@ -162,7 +162,7 @@ async fn a_person_confirms_a_restore_and_a_program_does_not() {
     ok(node, &["token", "revoke", "thief"]);
     assert!(restore_archive(text(&file), &[]).contains("since (1): thief"));
     ok(node, &["put", "k", "new"]);
-    let words = ["backup", "restore", text(&file)];
+    let words = ["backup", "restore", text(&file), "--restore-policy"];
     let (exit, seen) = on_terminal(node, &words, "\n");
     assert!(exit == Some(2) && seen.contains("nothing was changed"), "{seen}");
     assert!(seen.contains("revision 2, 1 key, created at"), "{seen}");

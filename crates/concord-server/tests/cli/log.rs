@@ -214,7 +214,9 @@ async fn quoted_text_begins_no_line_of_the_log_or_of_an_error() {
     let no_directory = cluster.node(1).root.join("b\nFORGED");
     fs::write(&no_directory, "").unwrap();
     let dir = no_directory.to_str().unwrap();
-    cluster.node(1).settings(&format!("[backup]\ndir = {dir:?}\n"));
+    cluster
+        .node(1)
+        .settings(&format!("[cluster]\nallow_new = true\n[backup]\ndir = {dir:?}\n"));
     cluster.start_all();
     cluster.ready().await;
     let node = cluster.node(1);

@@ -37,13 +37,14 @@ async fn tokens_roles_and_acls_work_under_cluster() {
     let listed = under("acl list");
     let words: Vec<&str> = listed.split_whitespace().skip(3).collect();
     assert_eq!(words, ["config", "editor", "read", "users:*", "viewer", "read"]);
-    under("acl delete config editor");
-    let deleted = run(node, &["acl", "delete", "users:*", "viewer"]);
-    assert!(
-        stderr(&deleted).contains("every key again"),
-        "{}",
-        stderr(&deleted)
+    fails(
+        node,
+        &["cluster", "acl", "delete", "config", "editor"],
+        6,
+        "pattern `*`",
     );
+    ok(node, &["acl", "set", "viewer", "*", "read"]);
+    under("acl delete users:* viewer");
     assert_eq!(may("k"), r#"["read"]"#);
     fails(
         node,

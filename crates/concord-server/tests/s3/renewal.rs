@@ -24,7 +24,8 @@ async fn a_node_reads_its_keys_again_and_a_denied_read_ends_its_proof() {
     let file = cluster.nodes[0].root.join("key");
     let settings = |id: &str| {
         format!(
-            "[backup]\ncontinuous = true\narchive_interval = \"200ms\"\n[backup.s3]\nurl = \"{URL}\"\nendpoint = \"{}\"\n\
+            "[cluster]\nallow_new = true\n\
+             [backup]\ncontinuous = true\narchive_interval = \"200ms\"\n[backup.s3]\nurl = \"{URL}\"\nendpoint = \"{}\"\n\
              region = \"{REGION}\"\nallow_http = true\naccess_key_id = \"{id}\"\nsecret_access_key_file = {file:?}\n",
             server.endpoint()
         )

@@ -80,14 +80,7 @@ pub(crate) async fn acls(
         AclCommand::List { role: Some(role), .. } => print(out, &RoleBody::new(&db.role(role).await?).acls),
         AclCommand::Delete { first, second, .. } => {
             let (role, pattern) = order.of(first, second);
-            changed(out, db.delete_acl(role, pattern).await, "deleted")?;
-            // The change is made, so an error of this request is not one of the command.
-            if db.role(role).await.is_ok_and(|left| left.acls.is_empty()) {
-                note(&format!(
-                    "role {role} has no ACL now, so it applies to every key again"
-                ));
-            }
-            Ok(())
+            changed(out, db.delete_acl(role, pattern).await, "deleted")
         }
     }
 }

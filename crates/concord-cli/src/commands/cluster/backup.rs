@@ -416,9 +416,7 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
         "start it with: concord start{config} --data-dir {directory}"
     ))?;
     if args.config.is_none() {
-        out.hint(
-            "add your usual settings: a backup has none, and by default a node asks no client for a token",
-        )?;
+        out.hint("add your usual settings: a backup has none, not even auth.mode")?;
         out.hint("for Python or `concord serve`, start nothing: put your concord.toml into the directory")?;
     }
     out.flush()

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use concord_auth::Policy;
 use concord_core::Store;
-use concord_core::ids::{NodeId, Revision};
-use concord_core::view::ReadView;
+use concord_core::ids::NodeId;
 use concord_net::gossip::Gossip;
 use concord_raft::config::StartRules;
 use concord_raft::offline::SurvivorFacts;
@@ -14,6 +13,7 @@ use concord_raft::{Node, StartError, StartMode, StopReason};
 use futures::future::{BoxFuture, FutureExt as _};
 
 use crate::configuration::config::{AuthMode, Config, ConfigError, Start, peer_tls};
+use crate::lifecycle::client_writes::has_writes;
 use crate::lifecycle::local::running::Running;
 use crate::surroundings::{Step, Surroundings};
 
@@ -83,34 +83,6 @@ pub(super) fn prepare(config: &Config, node: &Node<Store>, gossip: Option<&Gossi
             policy.requires_tokens() || policy.is_protected()
         },
     });
-}
-
-/// Returns whether a store has more than a node writes by itself: settings, records of members, the first token and the
-/// record that it is protected.
-pub(crate) fn has_writes(view: &ReadView) -> bool {
-    view.restore().is_some() || has_content(view)
-}
-
-/// Does the same, but ignores a restore that has not ended.
-pub(crate) fn has_content(view: &ReadView) -> bool {
-    let policy = Policy::of(view);
-    let is_unused = view.revision() <= Revision::EMPTY
-        && view.is_vacant()
-        && view.subscriptions().next().is_none()
-        && !policy.requires_tokens()
-        && policy.role_names().is_ok_and(|roles| roles.is_empty())
-        && policy.tenants(None, 1).is_ok_and(|tenants| tenants.is_empty())
-        && policy
-            .tokens(None, 2)
-            .is_ok_and(|tokens| match tokens.as_slice() {
-                [] => true,
-                [first] => {
-                    first.name.as_ref().is_some_and(|name| name.as_str() == "root")
-                        && !policy.has_password(first.id)
-                }
-                _ => false,
-            });
-    !is_unused
 }
 
 /// Makes the decisions that must precede the first client. Waits for peers in the background, because they may start after

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::manifest::{self, Found, root_of};
 use super::{LastOwner, Opener, Survey, Time};
 use crate::configuration::config::Config;
-use crate::lifecycle::compose::start_rules::has_writes;
+use crate::lifecycle::client_writes::has_writes;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
 
 const IDENTITY: &str = "identity";

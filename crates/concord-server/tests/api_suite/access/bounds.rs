@@ -44,7 +44,10 @@ async fn a_new_tenant_reads_nothing_of_a_deleted_one() {
             .unwrap();
     }
     db.tenants().delete("acme").with_keys().await.unwrap();
-    let (new, first) = (tenant(&db, "acme").await, tenant(&db, "beta").await);
+    let new = tenant(&db, "acme").await;
+    db.tenants().create("beta").adopt_keys().await.unwrap();
+    let token = db.create_token().role("tenant_beta").await.unwrap();
+    let first = db.as_principal(token.secret.expose());
     assert_eq!(new.scan().count().await.unwrap().count, 0);
     let removal = db.revision();
     let own = put(&new, "acme:k", "new").await;

@@ -290,7 +290,12 @@ async fn the_leases_of_a_deleted_tenant_do_not_count_for_a_new_one() {
     let cluster = Cluster::start(1).await;
     let db = cluster.node(0);
     for _ in 0..2 {
-        db.tenants().create("acme").max_leases(1).await.unwrap();
+        db.tenants()
+            .create("acme")
+            .adopt_keys()
+            .max_leases(1)
+            .await
+            .unwrap();
         let acme = member(db, "acme").await;
         let lease = acme.lease_grant(LONG).await.unwrap();
         acme.put("acme:k", "v").lease(lease.id).await.unwrap();

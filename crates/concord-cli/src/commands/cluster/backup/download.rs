@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use concord_api::header::BACKUP_KEY;
 use concord_raft::backup::{BackupFile, EncryptionKeys};
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
@@ -102,7 +103,6 @@ pub(super) async fn to(session: &mut Session, args: &CreateBackupArgs, to: &Path
         true => EncryptionKeys::none(),
         false => keys::of(&args.keys, None)?,
     };
-    let consistency = args.consistency;
     let name = if input::is_standard(to) {
         Path::new("standard output")
     } else {
@@ -110,19 +110,16 @@ pub(super) async fn to(session: &mut Session, args: &CreateBackupArgs, to: &Path
     };
     let failed = |error| CliError::io(format!("cannot write {}", name.display()), error);
     let destination = Destination::of(to).map_err(failed)?;
-    if keys.is_empty() && !args.plain {
-        keys::check_none_in_cluster(session).await?;
-    }
     let backup = match &destination {
         Destination::File(path) => {
             let file = temporary_file::beside(path, 0o600).map_err(failed)?;
-            let backup = store(session, consistency, (file.as_file(), keys), to, failed).await?;
+            let backup = store(session, args, (file.as_file(), keys), to, failed).await?;
             land(file, path).map_err(failed)?;
             backup
         }
         Destination::Stream(stream) | Destination::Output(stream) => {
             let file = input::temporary().map_err(failed)?;
-            let backup = store(session, consistency, (&file, keys), to, |error| {
+            let backup = store(session, args, (&file, keys), to, |error| {
                 failed(input::in_temporary(error))
             })
             .await?;
@@ -152,20 +149,18 @@ pub(super) async fn to(session: &mut Session, args: &CreateBackupArgs, to: &Path
 /// Downloads the answer into a file, encrypts it if there is a key, and verifies the file.
 async fn store(
     session: &Session,
-    consistency: Option<Consistency>,
+    args: &CreateBackupArgs,
     (file, keys): (&File, &EncryptionKeys),
     name: &Path,
     failed: impl Fn(io::Error) -> CliError,
 ) -> Result<BackupFile, CliError> {
+    let pieces = pieces(session, args.consistency, keys.is_empty() && !args.plain).await?;
     if keys.is_empty() {
-        receive(session, consistency, file, &failed).await?;
+        receive(pieces, file, &failed).await?;
     } else {
         // The plain bytes must not reach the directory of the destination.
         let mut plain = input::temporary().map_err(&failed)?;
-        receive(session, consistency, &plain, |error| {
-            failed(input::in_temporary(error))
-        })
-        .await?;
+        receive(pieces, &plain, |error| failed(input::in_temporary(error))).await?;
         let encrypted = plain.rewind().and_then(|()| keys.encrypt_download(&plain, file));
         encrypted.map_err(&failed)?;
     }
@@ -176,12 +171,10 @@ async fn store(
 
 /// Downloads the answer into a file.
 async fn receive(
-    session: &Session,
-    consistency: Option<Consistency>,
+    mut pieces: LocalBoxStream<'static, Result<Bytes, CliError>>,
     mut file: &File,
     failed: impl Fn(io::Error) -> CliError,
 ) -> Result<(), CliError> {
-    let mut pieces = pieces(session, consistency).await?;
     let mut progress = Progress::new("receiving", None);
     let mut received = 0_u64;
     while let Some(chunk) = pieces.try_next().await? {
@@ -193,13 +186,17 @@ async fn receive(
     Ok(())
 }
 
-/// Begins a backup, and returns its bytes.
+/// Begins a backup, and returns its bytes. With `refuses_key`, it fails if the node encrypts its own backups.
 async fn pieces(
     session: &Session,
     consistency: Option<Consistency>,
+    refuses_key: bool,
 ) -> Result<LocalBoxStream<'static, Result<Bytes, CliError>>, CliError> {
     // A stream of HTTP can only break off. That of a guest also has the cause.
     if session.directory.is_some() {
+        if refuses_key {
+            keys::check_none_in_cluster(session, None).await?;
+        }
         let consistency = consistency.unwrap_or(Consistency::Leader).into();
         let (_, _, pieces) = session.db.stream_backup(consistency).await?;
         return Ok(pieces.err_into().boxed_local());
@@ -207,6 +204,9 @@ async fn pieces(
     let request =
         Request::get(format!("{BACKUPS}/now")).query("consistency", consistency.map(Consistency::name));
     let download = session.client.download(&request).await?;
+    if refuses_key {
+        keys::check_none_in_cluster(session, download.header(BACKUP_KEY)).await?;
+    }
     let pieces = stream::try_unfold(download, async |mut download| {
         Ok(download.chunk().await?.map(|chunk| (chunk, download)))
     });

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use concord_api::header::NO_BACKUP_KEY;
 use concord_raft::backup::EncryptionKeys;
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
@@ -51,10 +52,16 @@ pub(super) async fn of_cluster(session: &Session) -> Result<Option<String>, CliE
 }
 
 /// Checks that the cluster does not encrypt its backups, before a command writes a plain file. Refuses in doubt.
-pub(super) async fn check_none_in_cluster(session: &Session) -> Result<(), CliError> {
+/// `stated` is the header of the download, which needs no quorum and no further right.
+pub(super) async fn check_none_in_cluster(session: &Session, stated: Option<&str>) -> Result<(), CliError> {
     const CHOICES: &str =
         "add `--encryption-key-file FILE` to encrypt this one, or `--plain` to write it without encryption";
-    match of_cluster(session).await {
+    let key_id = match stated {
+        Some(NO_BACKUP_KEY) => Ok(None),
+        Some(id) => Ok(Some(id.to_owned())),
+        None => of_cluster(session).await,
+    };
+    match key_id {
         Ok(None) => Ok(()),
         Ok(Some(id)) => Err(CliError::Usage(format!(
             "the cluster encrypts its backups with the key {id}, and this command has no key: {CHOICES}"

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::RestoredPolicy;
 use crate::error::{Error, ErrorKind};
-use crate::lifecycle::compose::start_rules::has_content;
+use crate::lifecycle::client_writes::has_content;
 use crate::lifecycle::local::LocalNode;
 use crate::memory::budget::{Budget, Reserved, if_large};
 use crate::requests::compression::blocking;

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use super::advance_clock;
 use crate::configuration::config::Config;
 use crate::configuration::settings::standing::RecordUse;
-use crate::lifecycle::compose::start_rules::has_writes;
+use crate::lifecycle::client_writes::has_writes;
 use crate::lifecycle::directory::applied::Applied;
 use crate::lifecycle::directory::backup_folder::BackupFolder;
 use crate::lifecycle::directory::declared::{Declarations, GuestDeclaration, record_settings_file};

@@ -210,14 +210,20 @@ impl Store {
         past.wait_for(self.write(seed, &VISIBLE, 0..0).await).await;
         let backup = db.backups().create().await.unwrap();
         db.tenants().delete("a").await.unwrap();
-        db.tenants().create("a").await.unwrap();
+        db.tenants().create("a").adopt_keys().await.unwrap();
         let own = format!("a:h{}", self.side);
         db.put_many([("a:1", own.as_str()), (own.as_str(), "v")])
             .await
             .unwrap();
         let lent = db.revision();
         db.backups()
-            .restore(&backup.name, RestoreOptions::default())
+            .restore(
+                &backup.name,
+                RestoreOptions {
+                    policy: concord_kv::backup::RestoredPolicy::Backup,
+                    other_cluster: false,
+                },
+            )
             .await
             .unwrap();
         // The lease has ended with its tenant.
