@@ -120,8 +120,8 @@ async def use_queues(do, db):
     id = await do(mail.enqueue("dies"))
     with pytest.raises(do.module.GiveUp):
         await do(db.run_until_idle())
-    assert (await do(mail.submit("dropped", id=id))).is_dropped
     await do(mail.retry(id))
+    assert (await do(mail.submit("dropped", id=id))).is_dropped
     await do(mail.cancel(id))
     (job,) = await do(mail.enqueue_many(["lives"]))
     assert await do(mail.pause()) and await do(mail.resume())

@@ -262,7 +262,12 @@ impl Client {
                     .dry_run()
                     .await,
             ),
-            "revert_range" => shown(&db.revert_range(revision..=revision.next()).prefix(prefix).await),
+            "revert_range" => shown(
+                &db.revert_range(revision..=revision.next())
+                    .prefix(prefix)
+                    .partial()
+                    .await,
+            ),
             "undo" => shown(&db.rollback_key(key, revision).await),
             "write" => shown(&db.put(key, "v").await),
             "watch" => match db.watch().from_revision(revision).with_previous().await {
