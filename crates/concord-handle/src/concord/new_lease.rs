@@ -156,6 +156,10 @@ impl Concord {
     }
 
     /// If a lease has a key, returns the token of the key, and whether a release must name it because the lease outlives that.
+    #[cfg_attr(
+        not(feature = "embedded"),
+        expect(dead_code, reason = "only the routes of a node or a guest need it")
+    )]
     pub(crate) async fn key_of_lease(
         &self,
         key: &Key,
