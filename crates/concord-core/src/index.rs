@@ -55,7 +55,7 @@ pub use status::WholeStatus;
 pub(crate) use status::too_large;
 pub use status::{IndexProgress, IndexStatus};
 pub(crate) use tuple::Entries;
-pub use tuple::{IndexField, literal_of_bytes, tuple};
+pub use tuple::{IndexField, fields_of, literal_of_bytes, tuple};
 pub use whole::group_start;
 pub(crate) use whole::{Wanted, group_of, may_be_cut};
 

@@ -74,9 +74,16 @@ pub(crate) struct Found {
 impl RowType {
     pub(crate) fn of<T: Serialize + DeserializeOwned>() -> Self {
         Self {
-            name: type_name::<T>(),
-            read: |probe| drop(T::deserialize(probe)),
             sample: sample::written::<T>,
+            ..Self::read_by::<T>()
+        }
+    }
+
+    /// Returns a type of which only what it reads is known.
+    pub(crate) fn read_by<T: DeserializeOwned>() -> Self {
+        Self {
+            read: |probe| drop(T::deserialize(probe)),
+            ..Self::opaque::<T>()
         }
     }
 

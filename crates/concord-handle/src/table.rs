@@ -236,7 +236,7 @@ impl<T: DeserializeOwned> Table<T> {
             .query()
             .prefix(&*self.prefix)
             .plan(self.plan)
-            .reading_json(may_be_string::<T>());
+            .of_rows(RowType::read_by::<T>(), may_be_string::<T>());
         Rows::new(&self.prefix, query, Query::limit, |query| query.records().boxed())
     }
 

@@ -94,7 +94,8 @@ fn encoded_fields(literal: &Literal) -> Option<&[u8]> {
 }
 
 /// Returns the fields of a tuple, and one more than `most` at most. `None`: the constant is a single value.
-fn fields_of(literal: &Literal, most: usize) -> Option<Vec<Literal>> {
+#[must_use]
+pub fn fields_of(literal: &Literal, most: usize) -> Option<Vec<Literal>> {
     let (mut reader, mut fields) = (Reader::new(encoded_fields(literal)?), Vec::new());
     while reader.left() > 0 && fields.len() <= most {
         fields.push(Literal::decode(&mut reader).ok()?);

@@ -22,6 +22,7 @@ use serde::Serialize;
 use super::index_value::Content;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
+use super::text_times::TimeFields;
 use super::write::{Write, WriteKind};
 use super::{Concord, IndexValue, by_backend, call};
 use crate::answer::Answer;
@@ -395,13 +396,14 @@ impl<'a> Lookup<'a> {
         ))
     }
 
+    /// Returns the fields that the lookup compares with a `Time`.
+    pub(crate) fn time_fields(&self) -> Option<TimeFields> {
+        let request = self.request.as_ref().ok()?;
+        TimeFields::of(request, [&self.leading, &self.equal], self.contents.all())
+    }
+
     fn check_values(&self) -> Result<(), Error> {
-        let Contents {
-            leading,
-            equal,
-            bounds,
-        } = self.contents;
-        let values = leading.followed_by(equal).followed_by(bounds);
+        let values = self.contents.all();
         if values.has_bytes {
             return Err(Error::invalid_request(
                 "a row holds no bytes: store the field as text, such as a UUID or base64, and look that text up",
@@ -553,11 +555,22 @@ impl<'a> IntoFuture for Lookup<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         let usable = self.table.map_or(Ok(()), |_| self.check_values());
+        // The first page has checked them for the later ones.
+        let time_fields = self.cursor.is_none().then(|| self.time_fields()).flatten();
         call::checked(usable.and(self.request), |request| {
             let (concord, plan) = (self.concord, self.plan);
             let table = self.table.map(|prefix| (prefix, request.name.clone()));
             let request = narrowed(request, self.leading, self.equal);
-            let page = call::lookup(concord, plan, request, self.cursor, self.keys_only);
+            let mut page = call::lookup(concord, plan, request, self.cursor, self.keys_only);
+            if let Some(fields) = time_fields {
+                let prefix = self.table.unwrap_or_default();
+                page = Operation::waiting(async move {
+                    let page = page.await?;
+                    let has_rows = !page.records.is_empty();
+                    fields.check(concord, plan, prefix, has_rows).await?;
+                    Ok(page)
+                });
+            }
             match table {
                 Some((prefix, index)) => page.and_then(move |page| {
                     call::checked(page, |page| concord.if_index_covers(prefix, index, plan, page))
@@ -574,6 +587,12 @@ struct Contents {
     leading: Content,
     equal: Content,
     bounds: Content,
+}
+
+impl Contents {
+    const fn all(self) -> Content {
+        self.leading.followed_by(self.equal).followed_by(self.bounds)
+    }
 }
 
 /// Returns the fields of both values. A single one stays as it is.

@@ -16,6 +16,7 @@ use tracing::subscriber::NoSubscriber;
 
 use super::index_samples::Samples;
 use super::index_value::Content;
+use super::text_times;
 use crate::error::{Error, ErrorKind};
 use crate::shape::has_ignored_value;
 
@@ -71,11 +72,8 @@ impl Guard {
         let Some((_, Some(path))) = compared else {
             return Ok(());
         };
-        let message = format!(
-            "index {index}: `{path}` is stored as text, which cannot be compared with a `Time`: store the field as \
-             `table::Time`"
-        );
-        Err(Error::invalid_request(message).with("index", index.to_owned()))
+        let refusal = text_times::refusal(&format!("index {index}: `{path}`"));
+        Err(refusal.with("index", index.to_owned()))
     }
 
     /// Rejects a row with a value that the index would ignore, if it is unique.

@@ -6,6 +6,7 @@ use concord_core::index::{literal_of_bytes, tuple};
 use concord_value::{Doc, IntoValue as _};
 use serde::Serialize;
 
+use super::text_times::has_time;
 use crate::error::Error;
 
 /// A value to look up: a boolean, number, text or bytes, or a tuple of these for an index of several fields. Numbers
@@ -38,6 +39,18 @@ impl Content {
         times: 1,
         ..Self::JSON
     };
+
+    /// Returns the content of a value, or of a list of values. If it has a time, each of its integers may be that time.
+    fn of(document: &Document, has_time: bool) -> Self {
+        if let Document::Array(fields) = document {
+            let fields = fields.iter().map(|field| Self::of(field, has_time));
+            return fields.fold(Self::default(), Self::followed_by);
+        }
+        if has_time && matches!(document, Document::Integer(_)) {
+            return Self::TIME;
+        }
+        Self::JSON
+    }
 
     /// Returns the content of these fields and the next ones.
     pub(super) const fn followed_by(self, next: Self) -> Self {
@@ -87,12 +100,12 @@ impl IndexValue {
     ///
     /// The lookup fails with `invalid_request` if the value is stored as an object, like a variant with fields. A
     /// float that is not finite becomes null.
-    pub fn of(value: impl Serialize) -> Self {
+    pub fn of<V: Serialize>(value: V) -> Self {
         let stored = Doc(value).into_value().map_err(unfit);
         let document = stored.and_then(|stored| Document::decode(stored.bytes()).map_err(unfit));
         let mut content = Content::JSON;
-        if let Ok(Document::Array(fields)) = &document {
-            content.fields = u32::try_from(fields.len()).unwrap_or(u32::MAX);
+        if let Ok(document) = &document {
+            content = Content::of(document, has_time::<V>());
         }
         let literal = document.and_then(|document| {
             let Document::Array(fields) = document else {

@@ -29,6 +29,7 @@ use super::{Concord, call};
 use crate::answer::Answer;
 use crate::error::{Detail, Error, ErrorKind};
 use crate::limits;
+use crate::shape::RowType;
 use concord_core::options::ReadPlan;
 
 /// # Queries
@@ -133,6 +134,11 @@ impl<'a> Query<'a> {
     }
 
     fn take_steps(&mut self) -> Result<Vec<Step>, Error> {
+        for step in &self.steps {
+            if let Step::Filter(filter) = step {
+                self.bindings.check_times(filter)?;
+            }
+        }
         let constants = std::mem::take(&mut self.bindings).into_constants()?;
         let mut steps = std::mem::take(&mut self.steps);
         steps.extend(
@@ -149,8 +155,9 @@ impl<'a> Query<'a> {
         })
     }
 
-    /// Lets `value` also read JSON text, as a table does.
-    pub(crate) fn reading_json(self, keeps_strings: bool) -> Self {
+    /// Makes it the query of a table, in which `value` also reads JSON text.
+    pub(crate) fn of_rows(mut self, row: RowType, keeps_strings: bool) -> Self {
+        self.bindings.row = Some(row);
         self.with(Step::ReadJson(keeps_strings))
     }
 

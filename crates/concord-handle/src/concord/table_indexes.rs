@@ -19,7 +19,7 @@ use super::index_value::Content;
 use super::{Concord, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
 
-/// The most pairs of a table and an index that a handle remembers.
+/// The most facts of each kind that a handle remembers of indexes.
 const COVERED_MAX: usize = 1_024;
 
 #[derive(Default)]
@@ -29,6 +29,8 @@ pub(super) struct TableIndexes {
     guards: RwLock<BTreeMap<String, Guard>>,
     /// The indexes and prefixes for which a lookup without rows is no mistake.
     covered: RwLock<BTreeSet<(IndexName, String)>>,
+    /// The indexes and positions of fields in which a lookup with a `Time` has found numbers.
+    numeric: RwLock<BTreeSet<(IndexName, u32)>>,
 }
 
 impl Concord {
@@ -111,6 +113,18 @@ impl Concord {
 }
 
 impl TableIndexes {
+    pub(super) fn has_numbers(&self, index: &IndexName, position: u32) -> bool {
+        self.numeric.read().contains(&(index.clone(), position))
+    }
+
+    pub(super) fn note_numbers(&self, index: IndexName, position: u32) {
+        let mut numeric = self.numeric.write();
+        if numeric.len() >= COVERED_MAX {
+            numeric.clear();
+        }
+        numeric.insert((index, position));
+    }
+
     fn check_row(&self, row: &Written<'_>) -> Result<(), Error> {
         let guards = self.guards.read();
         guards

@@ -22,6 +22,7 @@ use super::write::key_of;
 use super::{Concord, Page, call};
 use crate::error::Error;
 use crate::limits;
+use crate::shape::RowType;
 use concord_core::options::ReadPlan;
 
 /// A watch, which opens when awaited: see [`Concord::watch`].
@@ -210,6 +211,12 @@ impl Watch<'_> {
         let predicate = self.check()?.predicate;
         self.predicate = Predicate::default();
         Ok(predicate)
+    }
+
+    /// Makes it the watch of a table.
+    pub(crate) const fn of_rows(mut self, row: RowType) -> Self {
+        self.predicate.bindings.row = Some(row);
+        self
     }
 
     pub(crate) const fn has_previous(&self) -> bool {

@@ -19,6 +19,7 @@ use super::any::{id_text, parse_id};
 use super::{Id, KeyedTable, Table};
 use crate::concord::{Operation, Watch, Watcher};
 use crate::error::Error;
+use crate::shape::RowType;
 use crate::watch::{ChangeKind, Position, WatchBatch, WatchEvent};
 
 impl<T: DeserializeOwned> Table<T> {
@@ -65,8 +66,9 @@ impl<'a, K, T> RowWatch<'a, K, T> {
     where
         T: DeserializeOwned,
     {
+        let watch = table.concord.watch().prefix(&*table.prefix).plan(table.plan);
         Self {
-            watch: table.concord.watch().prefix(&*table.prefix).plan(table.plan),
+            watch: watch.of_rows(RowType::read_by::<T>()),
             prefix: &table.prefix,
             is_filtered: false,
             may_be_string: super::may_be_string::<T>,

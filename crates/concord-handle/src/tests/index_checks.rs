@@ -12,6 +12,7 @@ use tracing::instrument::WithSubscriber as _;
 
 use super::link::open;
 use crate::Concord;
+use crate::concord::IndexValue;
 use crate::table::Time;
 
 #[derive(Serialize, Deserialize)]
@@ -253,6 +254,73 @@ async fn a_time_is_no_bound_of_a_field_that_is_text() {
     }
     assert_eq!(lookup().within(7).upto(at).await.unwrap().len(), 1);
     assert_eq!(lookup().equal((7, at)).before("1971").await.unwrap().len(), 1);
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_time_is_not_compared_with_text_although_another_program_has_made_the_index() {
+    #[derive(Serialize, Deserialize)]
+    struct Row {
+        org: u8,
+        at: Time,
+        due: Option<chrono::DateTime<chrono::Utc>>,
+    }
+    let db = open().await;
+    db.ensure_index("due", "$.due").await.unwrap();
+    db.ensure_index("all", "($.org, $.at, $.due)").await.unwrap();
+    let table = db.table::<Row>("t:");
+    let at = Time::from_micros(1);
+    // A lookup in the empty table must not count as a proof for later ones.
+    assert!(table.lookup("due").before(at).await.unwrap().is_empty());
+    let due = Some(chrono::DateTime::UNIX_EPOCH);
+    table.put("a", &Row { org: 7, at, due }).await.unwrap();
+    assert_eq!(table.lookup("all").within(7).upto(at).await.unwrap().len(), 1);
+
+    let in_tx = db.transaction(async |tx| tx.lookup(&table, "due").before(at).await);
+    let query = |filter| table.query().filter(filter).bind("now", at);
+    let watch = table.watch().filter("value.due < now").bind("now", at);
+    for refused in [
+        table.lookup("due").before(at).await.err(),
+        table.lookup("due").after(at).await.err(),
+        table.lookup("due").within(at).await.err(),
+        table.lookup("due").equal(IndexValue::of(at)).await.err(),
+        table.lookup("all").within((7, at)).before(at).await.err(),
+        table.lookup("all").within((7, at, Some(at))).await.err(),
+        table.lookup("all").equal(7).after((at, at)).await.err(),
+        db.lookup("due").before(at).await.err(),
+        in_tx.await.err(),
+        query("value.due < now").await.err(),
+        query("value.org == 7 && now - 5 >= value.due").await.err(),
+        watch.await.err(),
+    ] {
+        let refused = refused.unwrap();
+        assert!(
+            refused.code() == ERROR && refused.message().contains("is stored as text"),
+            "{refused}"
+        );
+    }
+    assert_eq!(
+        query("value.at <= now && value.due < '1971'")
+            .await
+            .unwrap()
+            .len(),
+        1
+    );
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn times_share_a_field_with_other_text_and_an_index_with_other_tables() {
+    let db = open().await;
+    db.ensure_index("due", "$.due").await.unwrap();
+    let table = db.table::<serde_json::Value>("t:");
+    table.put("a", &json!({"due": 1})).await.unwrap();
+    table.put("b", &json!({"due": "never"})).await.unwrap();
+    let other = db.table::<serde_json::Value>("u:");
+    other.put("c", &json!({"due": "1970-01-01"})).await.unwrap();
+    let at = Time::from_micros(2);
+    assert_eq!(table.lookup("due").before(at).await.unwrap().len(), 1);
+    assert!(other.lookup("due").before(at).await.is_err());
     db.shutdown().await.unwrap();
 }
 

@@ -7,30 +7,67 @@ use concord_query::expression::Parameters;
 use serde::Serialize;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
+use crate::concord::text_times;
 use crate::error::Error;
+use crate::shape::RowType;
 
-/// Names with their constants, or the error of the first value that serde could not write.
+/// The values that names are bound to.
 #[derive(Clone, Debug)]
-pub(in crate::concord) struct Bindings(Result<Vec<(String, String)>, Error>);
+pub(in crate::concord) struct Bindings {
+    /// Names with their constants, or the error of the first value that serde could not write.
+    constants: Result<Vec<(String, String)>, Error>,
+    /// The names whose value is a `Time`.
+    times: Vec<String>,
+    /// The type of the rows, if the expressions are those of a table.
+    pub(in crate::concord) row: Option<RowType>,
+}
 
 impl Default for Bindings {
     fn default() -> Self {
-        Self(Ok(Vec::new()))
+        Self {
+            constants: Ok(Vec::new()),
+            times: Vec::new(),
+            row: None,
+        }
     }
 }
 
 impl Bindings {
-    pub(in crate::concord) fn bind(&mut self, name: &str, value: &impl Serialize) {
-        let Ok(bound) = &mut self.0 else { return };
+    pub(in crate::concord) fn bind<V: Serialize>(&mut self, name: &str, value: &V) {
+        let Ok(bound) = &mut self.constants else { return };
         let mut text = Vec::new();
         match value.serialize(&mut Serializer::with_formatter(&mut text, Constant)) {
             Ok(()) => bound.push((name.to_owned(), String::from_utf8_lossy(&text).into_owned())),
-            Err(error) => self.0 = Err(Parameters::invalid(name, &format!("cannot be written: {error}"))),
+            Err(error) => {
+                self.constants = Err(Parameters::invalid(name, &format!("cannot be written: {error}")));
+            }
+        }
+        if text_times::has_time::<V>() {
+            self.times.push(name.to_owned());
         }
     }
 
+    /// Rejects a filter that compares a `Time` with a field that the table stores as text.
+    pub(in crate::concord) fn check_times(&self, filter: &str) -> Result<(), Error> {
+        let (Some(row), Ok(constants), [_, ..]) = (&self.row, &self.constants, self.times.as_slice()) else {
+            return Ok(());
+        };
+        let mut parameters = Parameters::new();
+        for (name, constant) in constants {
+            match self.times.contains(name) {
+                true => parameters.bind(name, text_times::TIME_CONSTANT)?,
+                false => parameters.bind(name, constant)?,
+            }
+        }
+        // The request itself reports an invalid filter, with the position of the error.
+        let Ok(filter) = parameters.parse(filter) else {
+            return Ok(());
+        };
+        text_times::check_filter(filter.root(), row)
+    }
+
     pub(in crate::concord) fn into_constants(self) -> Result<Vec<(String, String)>, Error> {
-        self.0
+        self.constants
     }
 }
 
@@ -43,8 +80,11 @@ pub(in crate::concord) struct Predicate {
 
 impl Predicate {
     pub(in crate::concord) fn parse(self) -> Result<Option<Expression>, Error> {
+        if let Some(text) = &self.text {
+            self.bindings.check_times(text)?;
+        }
         let mut parameters = Parameters::new();
-        for (name, constant) in self.bindings.0? {
+        for (name, constant) in self.bindings.constants? {
             parameters.bind(&name, &constant)?;
         }
         parameters.predicate(self.text.as_deref())

@@ -344,7 +344,7 @@ impl Paths {
 }
 
 /// Returns the path of an expression such as `value.address.city`.
-fn path_of(expression: &Expr) -> Option<Path> {
+pub(in crate::concord) fn path_of(expression: &Expr) -> Option<Path> {
     if let Expr::Index(of, name) = expression
         && let Expr::Literal(Literal::String(name)) = &**name
     {

@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 
 use super::state::{Change, State, within};
 use super::{Tx, typed_rows};
+use crate::concord::text_times::TimeFields;
 use crate::concord::{IndexValue, Lookup, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
 use crate::limits::SCAN_PAGE_DEFAULT;
@@ -311,9 +312,19 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxLookup<'a, K, T>
         fn look_up(
             tx: &Tx,
             search: Result<Search, Error>,
+            time_fields: Option<(TimeFields, String)>,
         ) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
-            Operation::waiting(async move { tx.look_up(search?).await })
+            Operation::waiting(async move {
+                let rows = tx.look_up(search?).await?;
+                if let Some((fields, prefix)) = time_fields {
+                    let plan = tx.concord.read_plan();
+                    fields.check(&tx.concord, plan, &prefix, !rows.is_empty()).await?;
+                }
+                Ok(rows)
+            })
         }
+        let time_fields = self.lookup.time_fields();
+        let time_fields = time_fields.map(|fields| (fields, self.prefix.clone()));
         let request = self.checked.and_then(|()| self.lookup.request_of_rows());
         let search = request.map(|request| Search {
             request,
@@ -321,7 +332,7 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxLookup<'a, K, T>
             limit: self.limit,
             bytes_max: usize::MAX,
         });
-        typed_rows(self.prefix, look_up(self.tx, search))
+        typed_rows(self.prefix, look_up(self.tx, search, time_fields))
     }
 }
 
