@@ -25,6 +25,7 @@ mod fitted;
 mod given;
 mod hold;
 mod index;
+mod input;
 mod key;
 mod lease;
 mod output_format;
@@ -65,6 +66,7 @@ pub(crate) use self::hold::{
     CampaignArgs, ElectionCommand, HoldArgs, LockArgs, RegisterArgs, RegistryCommand,
 };
 pub(crate) use self::index::{IndexCommand, LookupArgs};
+pub(crate) use self::input::{InputArgs, InputFormat};
 pub(crate) use self::key::{
     ConditionArgs, DeleteArgs, FormatArgs, GetArgs, HistoryArgs, IncrArgs, KeyArgs, PutArgs, PutManyArgs,
     ScanArgs, TouchArgs, TxnArgs,
@@ -80,7 +82,7 @@ pub(crate) use self::suggest::{suggest_command, suggest_separator};
 pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaName, TenantCommand};
 pub(crate) use self::tls::{TlsArgs, TlsBeforeArgs};
 pub(crate) use self::top::TopArgs;
-pub(crate) use self::transfer::{ExportArgs, ImportArgs, InputArgs, InputFormat};
+pub(crate) use self::transfer::{ExportArgs, ImportArgs};
 pub(crate) use self::undo::{ChangesArgs, RevertArgs, RollbackArgs, UndoArgs};
 pub(crate) use self::user::UserArgs;
 pub(crate) use self::watch::{SelectionArgs, WatchArgs};

@@ -4,71 +4,10 @@ mod export;
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum, ValueHint};
+use clap::{Args, ValueHint};
 
 pub(crate) use self::export::ExportArgs;
-use super::ClientArgs;
-use crate::error::CliError;
-
-/// How the records of a file are written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum InputFormat {
-    /// Records as JSON.
-    Json,
-    /// One JSON object. Each field is a key.
-    Object,
-    /// A table whose first line names the columns `key` and `value`.
-    Csv,
-    /// Such a table with tabs and with the quotes of CSV, as spreadsheets write it.
-    TsvQuoted,
-    /// Such a table with tabs and with escapes such as \n, as PostgreSQL, MySQL and jq write it.
-    TsvEscaped,
-    /// Such a table with tabs, in which quotes and backslashes are text, as SQLite writes it.
-    TsvPlain,
-    /// Lines of NAME=VALUE, as in a .env file.
-    Env,
-    /// Such lines with the quoting of a shell, as `printf %q` writes them.
-    EnvShell,
-    /// Such lines with escapes in single quotes, as python-dotenv writes them.
-    EnvPython,
-    /// TOML. `host` in the table `db` is the key `db/host`.
-    Toml,
-}
-
-/// How a file is read.
-#[derive(Debug, Default, Args)]
-pub(crate) struct InputArgs {
-    /// The format of the file. Without it, names that end in .csv, .tsv, .env and .toml give the format, and all other
-    /// input is JSON. A line that programs read in different ways is then an error.
-    #[arg(long, value_enum)]
-    pub(crate) format: Option<InputFormat>,
-    /// In a table: leave out the column with this name. Can be repeated.
-    #[arg(long, value_name = "NAME")]
-    pub(crate) skip_column: Vec<String>,
-    /// In a table: remove spaces around cells, except within quotes.
-    #[arg(long)]
-    pub(crate) trim: bool,
-    /// In a .env file: store ${NAME} as it is written.
-    #[arg(long)]
-    pub(crate) keep_variables: bool,
-}
-
-impl InputArgs {
-    /// Rejects an option that has no effect on this format.
-    pub(crate) fn check(&self, format: InputFormat) -> Result<(), CliError> {
-        use InputFormat::{Csv, Env, EnvPython, EnvShell, TsvEscaped, TsvPlain, TsvQuoted};
-
-        let is_for_table = self.trim || !self.skip_column.is_empty();
-        let message = if is_for_table && ![Csv, TsvQuoted, TsvEscaped, TsvPlain].contains(&format) {
-            "--trim and --skip-column are for tables: give the format with --format"
-        } else if self.keep_variables && ![Env, EnvShell, EnvPython].contains(&format) {
-            "--keep-variables is for .env files: give the format with --format"
-        } else {
-            return Ok(());
-        };
-        Err(CliError::Usage(message.to_owned()))
-    }
-}
+use super::{ClientArgs, InputArgs};
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
