@@ -10,6 +10,7 @@ mod limits;
 mod nested;
 mod pages;
 mod selection;
+mod settings;
 mod source;
 mod split;
 #[cfg(test)]

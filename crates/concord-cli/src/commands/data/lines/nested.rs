@@ -1,6 +1,6 @@
 //! Makes records of the settings in a TOML file, or of the fields of one JSON object. Values keep their types.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use concord_input::value::hidden_in;
@@ -10,11 +10,8 @@ use serde_json::{Number, Value, json};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::limits::key_bytes_max;
+use super::settings::{SEPARATOR, Settings};
 use super::split::Found;
-
-/// Stands between the name of a table and the names in it.
-const SEPARATOR: &str = "/";
 
 /// The offsets of the line feeds of a text.
 struct LineEnds(Vec<usize>);
@@ -92,58 +89,30 @@ pub(super) fn of_toml(text: &str) -> Result<Vec<Found>, String> {
     })?;
     let mut walk = Walk {
         ends,
-        keys: BTreeSet::new(),
-        key_bytes: 0,
-        records: Vec::new(),
+        settings: Settings::default(),
     };
     walk.table("", root.get_ref())?;
-    Ok(in_order(walk.records))
-}
-
-/// `--from-line` needs the order of the file.
-fn in_order(mut records: Vec<Found>) -> Vec<Found> {
-    records.sort_by_key(|found| found.place.line);
-    records
+    Ok(walk.settings.into_records())
 }
 
 /// The records of the tables so far.
 struct Walk {
     ends: LineEnds,
-    keys: BTreeSet<String>,
-    /// Each key repeats the name of its table, so the keys can be much larger than the file.
-    key_bytes: usize,
-    records: Vec<Found>,
+    settings: Settings,
 }
 
 impl Walk {
     /// The parser limits the depth.
     fn table(&mut self, prefix: &str, table: &DeTable<'_>) -> Result<(), String> {
         for (name, value) in table {
-            let (key, line) = (
-                format!("{prefix}{}", name.get_ref()),
-                self.ends.line(name.span().start),
-            );
-            self.key_bytes += key.len();
-            if self.key_bytes > key_bytes_max() {
-                return Err(format!(
-                    "line {line}: the keys have more than {} bytes together: split the file",
-                    key_bytes_max()
-                ));
-            }
+            let line = self.ends.line(name.span().start);
+            let key = self.settings.key(line, prefix, name.get_ref())?;
             if let Some(inner) = value.get_ref().as_table() {
                 self.table(&format!("{key}{SEPARATOR}"), inner)?;
                 continue;
             }
             let value = json_of(value).map_err(|reason| format!("line {line}: `{key:.80}` {reason}"))?;
-            self.records.push(Found::converted(
-                line,
-                json!({ "key": key, "value": value }).to_string(),
-            ));
-            if let Some(key) = self.keys.replace(key) {
-                return Err(format!(
-                    "line {line}: two settings give the key `{key:.80}`: rename one"
-                ));
-            }
+            self.settings.add(line, key, value)?;
         }
         Ok(())
     }

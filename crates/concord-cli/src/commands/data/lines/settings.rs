@@ -1,0 +1,57 @@
+//! Collects the records of a file whose nested names become keys. It holds the rules that all these formats share.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use serde_json::json;
+
+use super::limits::key_bytes_max;
+use super::split::Found;
+
+/// Stands between the name of a table and the names in it.
+pub(super) const SEPARATOR: &str = "/";
+
+/// The settings of a file so far.
+#[derive(Default)]
+pub(super) struct Settings {
+    lines_by_key: BTreeMap<String, usize>,
+    /// Each key repeats the name of its table, so the keys can be much larger than the file.
+    key_bytes: usize,
+    records: Vec<Found>,
+}
+
+impl Settings {
+    /// Returns the key for a name. The prefix is empty, or ends with [`SEPARATOR`].
+    pub(super) fn key(&mut self, line: usize, prefix: &str, name: &str) -> Result<String, String> {
+        self.key_bytes += prefix.len() + name.len();
+        if self.key_bytes > key_bytes_max() {
+            return Err(format!(
+                "line {line}: the keys have more than {} bytes together: split the file",
+                key_bytes_max()
+            ));
+        }
+        Ok([prefix, name].concat())
+    }
+
+    /// Adds a setting whose value is displayed as JSON.
+    pub(super) fn add(&mut self, line: usize, key: String, value: impl Display) -> Result<(), String> {
+        if let Some(&other) = self.lines_by_key.get(&key) {
+            return Err(format!(
+                "line {}: two settings give the key `{key:.80}`, the first in line {}: rename or remove one",
+                line.max(other),
+                line.min(other)
+            ));
+        }
+        let mut record = format!("{{\"key\":{},\"value\":{value}}}", json!(key));
+        record.shrink_to_fit();
+        self.records.push(Found::converted(line, record));
+        self.lines_by_key.insert(key, line);
+        Ok(())
+    }
+
+    /// Returns the records in the order of the file, which `--from-line` needs.
+    pub(super) fn into_records(mut self) -> Vec<Found> {
+        self.records.sort_by_key(|found| found.place.line);
+        self.records
+    }
+}
