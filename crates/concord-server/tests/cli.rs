@@ -41,6 +41,7 @@ mod registrations;
 mod restores;
 mod saved_files;
 mod settings;
+mod settings_files;
 #[cfg(target_os = "linux")]
 mod starts;
 mod tenants;

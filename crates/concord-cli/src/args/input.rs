@@ -11,6 +11,8 @@ pub(crate) enum InputFormat {
     Json,
     /// One JSON object. Each field is a key.
     Object,
+    /// Nested JSON objects. `host` in the object `db` is the key `db/host`.
+    JsonNested,
     /// A table whose first line names the columns `key` and `value`.
     Csv,
     /// Such a table with tabs and with the quotes of CSV, as spreadsheets write it.
@@ -27,13 +29,17 @@ pub(crate) enum InputFormat {
     EnvPython,
     /// TOML. `host` in the table `db` is the key `db/host`.
     Toml,
+    /// YAML 1.2. `host` in the mapping `db` is the key `db/host`.
+    Yaml,
+    /// A .properties file of Java. `db.host` is the key `db/host`.
+    Properties,
 }
 
 /// How a file is read.
 #[derive(Debug, Default, Args)]
 pub(crate) struct InputArgs {
-    /// The format of the file. Without it, names that end in .csv, .tsv, .env and .toml give the format, and all other
-    /// input is JSON. A line that programs read in different ways is then an error.
+    /// The format of the file. Without it, names that end in .csv, .tsv, .env, .toml, .yaml, .yml and .properties give the
+    /// format, and all other input is records in JSON. A line that programs read in different ways is then an error.
     #[arg(long, value_enum)]
     pub(crate) format: Option<InputFormat>,
     /// In a table: leave out the column with this name. Can be repeated.

@@ -131,7 +131,6 @@ async fn an_ambiguous_or_invalid_file_writes_nothing() {
     for command in ["import", "put-many", "diff"] {
         fails(node, &[command, &env], 4, "--format env-shell");
         fails(node, &[command, &consul], 4, "--format json");
-        fails(node, &[command, &java], 4, "no format has the rules");
     }
     assert_eq!(ok(node, &["query", "--count"]), "0\n");
 
@@ -164,13 +163,8 @@ async fn a_file_that_exceeds_the_memory_is_refused_with_the_limit() {
         command
             .arg("--data=268435456")
             .arg(crate::process::concord().get_program());
-        command.args([
-            "import",
-            "--format",
-            format,
-            "--endpoints",
-            &node.http.to_string(),
-        ]);
+        command.args(["import", "--format", format]);
+        command.args(["--endpoints", &node.http.to_string()]);
         command
             .arg(file.path())
             .env("CONCORD_CONTEXTS", "")
@@ -208,12 +202,13 @@ async fn a_file_that_exceeds_the_memory_is_refused_with_the_limit() {
         numbered(20_000, |n| format!("k{n}{}=1\n", ".a".repeat(40))),
         whole,
     );
+    let settings = numbered(700_000, |n| format!("k{n}: 1\n"));
+    check("yaml", settings.clone(), whole);
+    check("properties", settings, whole);
     check("env", numbered(840_000, |n| format!("k{n}=1\n")), whole);
-    check(
-        "object",
-        format!("{{{}\"z\":1}}", numbered(700_000, |n| format!("\"{n}\":1,"))),
-        whole,
-    );
+    let fields = format!("{{{}\"z\":1}}", numbered(700_000, |n| format!("\"{n}\":1,")));
+    check("object", fields.clone(), whole);
+    check("json-nested", fields, whole);
     check("toml", "x".repeat(9 << 20), "can have 8388608 bytes");
     assert_eq!(ok(node, &["query", "--count"]), "0\n");
     let fitting = import("toml", &numbered(1_000, |n| format!("k{n}=1\n")));

@@ -9,12 +9,14 @@ mod foreign;
 mod limits;
 mod nested;
 mod pages;
+mod properties;
 mod selection;
 mod settings;
 mod source;
 mod split;
 #[cfg(test)]
 mod tests;
+mod yaml;
 
 use std::fmt::{self, Write as _};
 use std::io::{self, BufReader, Read};

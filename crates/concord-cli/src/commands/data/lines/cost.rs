@@ -1,6 +1,9 @@
 //! Estimates the memory for a file that is read whole. The figures are measured peaks, and at most a quarter more.
 //!
 //! An estimate that is too high refuses a file that fits. So signs within strings and comments count as plain text.
+//!
+//! The figures for YAML, nested JSON and .properties are sums of the sizes of their parts. In YAML, only the parser knows where
+//! a string ends, so all signs count.
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -19,6 +22,11 @@ const TABLE_BYTES: usize = 1_300;
 const OBJECT_BYTES: usize = 700;
 /// The blocks that a shorter array has outgrown are soon used again.
 const LONG_ARRAY_ITEMS: usize = 4_096;
+
+/// A record with its entry in the map of keys, while the list of records doubles.
+const SPLIT_RECORD_BYTES: usize = 500;
+/// A setting or an item of YAML: its record, its nodes, and within brackets its tokens.
+const YAML_NODE_BYTES: usize = 800;
 
 /// Returns the memory for a text. It may stop counting above the second argument.
 pub(super) type Cost = fn(&[u8], usize) -> usize;
@@ -48,6 +56,46 @@ pub(super) fn of_object(text: &[u8], _: usize) -> usize {
         rest = after;
     }
     bytes
+}
+
+pub(super) fn of_nested_json(text: &[u8], _: usize) -> usize {
+    let mut bytes = text.len() * TEXT_BYTES;
+    let mut rest = text;
+    while let Some((token, after)) = split_token(rest) {
+        match token {
+            b":" => bytes = bytes.saturating_add(SPLIT_RECORD_BYTES),
+            b"\n" => bytes = bytes.saturating_add(size_of::<usize>()),
+            _ => {}
+        }
+        rest = after;
+    }
+    bytes
+}
+
+pub(super) fn of_properties(text: &[u8], _: usize) -> usize {
+    let is_setting = |line: &&[u8]| !matches!(line.trim_ascii_start(), [] | [b'#' | b'!', ..]);
+    let lines = text.split(|byte| matches!(byte, b'\n' | b'\r'));
+    let records = lines
+        .filter(is_setting)
+        .count()
+        .saturating_mul(SPLIT_RECORD_BYTES);
+    // A value is also held as UTF-16.
+    records.saturating_add(text.len() * (TEXT_BYTES + 2))
+}
+
+/// Leaves out what aliases add, which has a limit of its own.
+pub(super) fn of_yaml(text: &[u8], _: usize) -> usize {
+    let starts_node = |pair: &&[u8]| match pair {
+        [b':' | b'-' | b'?', next] => next.is_ascii_whitespace(),
+        [b',' | b'[' | b'{' | b'&' | b'*' | b'!', _] => true,
+        _ => false,
+    };
+    let nodes = text
+        .windows(2)
+        .filter(starts_node)
+        .count()
+        .saturating_mul(YAML_NODE_BYTES);
+    nodes.saturating_add(text.len() * TEXT_BYTES)
 }
 
 pub(super) fn of_toml(text: &[u8], bytes_max: usize) -> usize {

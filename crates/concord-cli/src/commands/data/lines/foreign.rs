@@ -121,7 +121,8 @@ pub(super) fn of_other(fields: &Fields) -> Result<Other, String> {
         return Ok(Other::Unknown);
     }
     Err("this object has no `key` and `value`: make a record of each of its fields with `concord import --format \
-         object`, or store it whole with `concord put KEY --json --file FILE`"
+         object`, also split the objects in it with `--format json-nested`, or store it whole with `concord put KEY \
+         --json --file FILE`"
         .to_owned())
 }
 
@@ -196,12 +197,11 @@ pub(super) fn form_of(sample: &[u8]) -> Option<String> {
             "looks like TOML: use `concord import --format toml`"
         }
         mark if line.starts_with('-') || matches!(mark, Some([b':'] | [b':', b' ', ..])) => {
-            "looks like YAML, which is not read: store it whole with `concord put KEY --file FILE`, or save it as JSON \
-             for `concord import --format object`"
+            "looks like YAML: use `concord import --format yaml`"
         }
         Some([b'=', ..]) => {
-            "looks like a .env file or TOML: use `concord import --format env` or `--format toml`, but neither for a \
-             .properties file of Java, whose values they would change"
+            "looks like a .env file, TOML or a .properties file of Java, which have different rules: use `concord import` \
+             with `--format env`, `--format toml` or `--format properties`"
         }
         Some([b',' | b';' | b'\t', ..]) => "looks like CSV: use `concord import --format csv`",
         _ => "is plain text: let the program that wrote it print JSON, as `etcdctl get -w json` does",

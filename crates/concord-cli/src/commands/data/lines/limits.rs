@@ -3,6 +3,7 @@
 
 use std::sync::LazyLock;
 
+use concord_core::limits::DOCUMENT_DEPTH_MAX;
 use concord_kv::limits::BODY_BYTES_MAX;
 use concord_raft::os::usable_memory_bytes;
 
@@ -25,9 +26,24 @@ static MEMORY_BYTES: LazyLock<usize> = LazyLock::new(|| {
 static RECORD_BYTES_MAX: LazyLock<usize> =
     LazyLock::new(|| BODY_BYTES_MAX.min(*MEMORY_BYTES / if limits_addresses() { 8 } else { 6 }));
 
-/// Returns the most bytes that the keys of a TOML file may have together.
+/// Returns the most bytes that the keys of a nested file may have together.
 pub(super) fn key_bytes_max() -> usize {
     (BODY_BYTES_MAX / 2).min(*MEMORY_BYTES / 4)
+}
+
+/// Returns the most bytes that aliases and merge keys may add to a YAML file. As records, they need several times as many.
+pub(super) fn alias_bytes_max() -> usize {
+    WHOLE_BYTES_MAX.min(*MEMORY_BYTES / 32)
+}
+
+/// Rejects a nesting with more levels than a document may have. The outermost level is 1.
+pub(super) fn check_depth(line: usize, depth: usize) -> Result<(), String> {
+    if depth <= DOCUMENT_DEPTH_MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "line {line}: the settings are nested more than {DOCUMENT_DEPTH_MAX} levels deep"
+    ))
 }
 
 /// Rejects a record or row that has grown beyond [`RECORD_BYTES_MAX`].

@@ -1,17 +1,23 @@
-//! Makes records of the settings in a TOML file, or of the fields of one JSON object. Values keep their types.
+//! Makes records of the settings in TOML or nested JSON, or of the fields of one JSON object. Values keep their types.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use concord_input::value::hidden_in;
+use concord_value::document_from_json;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Number, Value, json};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::limits::check_depth;
 use super::settings::{SEPARATOR, Settings};
 use super::split::Found;
+use super::{Place, in_input};
+
+const NO_DOCUMENT: &str = "cannot be stored: put a number beyond 64 bits in quotes, and check for a repeated name, half of a \
+     surrogate pair, or arrays that are nested too deeply";
 
 /// The offsets of the line feeds of a text.
 struct LineEnds(Vec<usize>);
@@ -76,6 +82,21 @@ impl<'de> Visitor<'de> for Fields<'de> {
     }
 }
 
+/// Returns a record for each value of nested objects. An array is one value.
+pub(super) fn of_json(text: &str) -> Result<Vec<Found>, String> {
+    // The parser's error for another type would contain the value.
+    if !text.trim_start().starts_with('{') {
+        return Err("the input is not one JSON object: it must start with `{`".to_owned());
+    }
+    let root: Fields<'_> = serde_json::from_str(text).map_err(|error| in_input(&error, Place::line(1)))?;
+    let mut walk = Walk {
+        ends: LineEnds::of(text),
+        settings: Settings::default(),
+    };
+    walk.object(text, "", root, 1)?;
+    Ok(walk.settings.into_records())
+}
+
 /// Returns a record for each value outside of arrays.
 pub(super) fn of_toml(text: &str) -> Result<Vec<Found>, String> {
     let ends = LineEnds::of(text);
@@ -95,13 +116,44 @@ pub(super) fn of_toml(text: &str) -> Result<Vec<Found>, String> {
     Ok(walk.settings.into_records())
 }
 
-/// The records of the tables so far.
+/// The records of the tables or objects so far.
 struct Walk {
     ends: LineEnds,
     settings: Settings,
 }
 
 impl Walk {
+    /// Adds the fields of an object, whose values are parts of `text`. They keep their text, so no number is rounded.
+    fn object(&mut self, text: &str, prefix: &str, fields: Fields<'_>, depth: usize) -> Result<(), String> {
+        let mut lines_by_name = BTreeMap::new();
+        for (name, value) in fields.0 {
+            let value = value.get();
+            let line = self.ends.line(value.as_ptr().addr() - text.as_ptr().addr());
+            let key = self.settings.key(line, prefix, &name)?;
+            // Two objects with one name may have no key in common, but other programs read only one of them.
+            if let Some(first) = lines_by_name.insert(name, line) {
+                return Err(format!(
+                    "line {line}: `{key:.80}` is also set in line {first}: remove one"
+                ));
+            }
+            if value.starts_with('{') {
+                check_depth(line, depth + 1)?;
+                // The syntax is checked already, except for the escapes in names.
+                let inner: Fields<'_> = serde_json::from_str(value).map_err(|_| {
+                    format!("line {line}: a name in `{key:.80}` has half of a surrogate pair")
+                })?;
+                self.object(text, &format!("{key}{SEPARATOR}"), inner, depth + 1)?;
+                continue;
+            }
+            // The reason is left out, because it can contain the value.
+            if document_from_json(value).is_err() {
+                return Err(format!("line {line}: `{key:.80}` {NO_DOCUMENT}"));
+            }
+            self.settings.add(line, key, value)?;
+        }
+        Ok(())
+    }
+
     /// The parser limits the depth.
     fn table(&mut self, prefix: &str, table: &DeTable<'_>) -> Result<(), String> {
         for (name, value) in table {

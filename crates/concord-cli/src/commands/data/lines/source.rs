@@ -10,7 +10,7 @@ use super::cost::{self, Cost};
 use super::csv::{self, Table};
 use super::limits::{WHOLE_BYTES_MAX, check_memory};
 use super::split::{Found, Split};
-use super::{Place, Text, env, invalid, nested, unreadable};
+use super::{Place, Text, env, invalid, nested, properties, unreadable, yaml};
 use crate::args::{InputArgs, InputFormat};
 use crate::error::CliError;
 use crate::input::{self, Binary};
@@ -20,10 +20,9 @@ use crate::output::note;
 /// How much of a file is read to see whether it is JSON in spite of its name.
 const SAMPLE_BYTES: u64 = 1 << 10;
 
-const PROPERTIES: &str = "no format has the rules of a .properties file: convert it to JSON with Java for `--format object`, or \
-     store it whole with `concord put KEY --file FILE`";
-const PROPERTIES_NOTE: &str =
-    "Java may read this value differently, and no format has the rules of a .properties file";
+const PROPERTIES_NOTE: &str = "Java may read this value differently: `--format properties` follows its rules";
+const CUT_LINE: &str =
+    "its last line has no line feed, so the program that wrote it may have stopped early: end it with one";
 
 /// The records of an input.
 pub(crate) struct Records {
@@ -35,14 +34,22 @@ pub(crate) struct Records {
     assumed: Option<InputFormat>,
     /// Whether the name is that of a .properties file. The advice for other dialects would change its values.
     is_properties: bool,
+    /// Whether a last line without a line feed counts as a sign of missing records.
+    needs_line_end: bool,
     has_notes: bool,
 }
 
 enum Reader {
     Json(Box<Split>),
     Csv(Box<Table>),
-    /// The remaining records of a file that was read whole, and its size.
-    Whole(std::vec::IntoIter<Found>, u64),
+    Whole(Whole),
+}
+
+/// A file that was read whole.
+struct Whole {
+    rest: std::vec::IntoIter<Found>,
+    bytes: u64,
+    ends_within_line: bool,
 }
 
 impl Records {
@@ -65,21 +72,22 @@ impl Records {
                     .take(SAMPLE_BYTES)
                     .read_to_end(&mut head)
                     .map_err(failed)?;
-                if is_json(&head) { InputFormat::Json } else { named }
+                if has_records(&head, named) {
+                    InputFormat::Json
+                } else {
+                    named
+                }
             }
             (None, None) => InputFormat::Json,
         };
-        let is_properties = path
-            .extension()
-            .is_some_and(|end| end.eq_ignore_ascii_case("properties"));
-        if is_properties && options.format.is_none() && !is_json(&head) {
-            let name = input::name_of(path);
-            return Err(invalid(format!("{name} is not read, because {PROPERTIES}")));
-        }
         let size = file.metadata().ok().filter(std::fs::Metadata::is_file);
         let mut records = Self::of(io::Cursor::new(head).chain(file), format, options, from_line)?;
         records.assumed = options.format.is_none().then_some(format);
-        records.is_properties = is_properties;
+        records.is_properties = format_by_name(path) == Some(InputFormat::Properties);
+        // These formats are valid almost wherever they are cut. Only a pipe is checked, because many editors save a file
+        // without the last line feed.
+        records.needs_line_end =
+            size.is_none() && matches!(format, InputFormat::Yaml | InputFormat::Properties);
         Ok((records, size.map(|facts| facts.len())))
     }
 
@@ -116,6 +124,9 @@ impl Records {
             }
             InputFormat::Toml => whole(source, cost::of_toml, nested::of_toml)?,
             InputFormat::Object => whole(source, cost::of_object, nested::of_object)?,
+            InputFormat::JsonNested => whole(source, cost::of_nested_json, nested::of_json)?,
+            InputFormat::Yaml => whole(source, cost::of_yaml, yaml::records)?,
+            InputFormat::Properties => whole(source, cost::of_properties, properties::records)?,
         };
         Ok(Self {
             reader,
@@ -123,6 +134,7 @@ impl Records {
             has_begun: false,
             assumed: None,
             is_properties: false,
+            needs_line_end: false,
             has_notes: true,
         })
     }
@@ -164,7 +176,7 @@ impl Records {
         let found = match &mut self.reader {
             Reader::Json(split) => split.take()?,
             Reader::Csv(table) => table.take(line)?,
-            Reader::Whole(rest, _) => rest.find(|found| found.place.line >= line),
+            Reader::Whole(file) => file.rest.find(|found| found.place.line >= line),
         };
         // This is no error, because a script may import the new lines of a file that has not grown.
         if self.has_notes && is_first && found.is_none() && line > 1 {
@@ -188,7 +200,7 @@ impl Records {
         match &self.reader {
             Reader::Json(split) => split.bytes_read(),
             Reader::Csv(table) => table.bytes_read(),
-            Reader::Whole(_, bytes) => *bytes,
+            Reader::Whole(file) => file.bytes,
         }
     }
 
@@ -196,7 +208,10 @@ impl Records {
     pub(crate) fn gap(&self) -> Option<String> {
         match &self.reader {
             Reader::Json(split) => split.gap(),
-            Reader::Csv(_) | Reader::Whole(..) => None,
+            Reader::Csv(_) => None,
+            Reader::Whole(file) => {
+                (self.needs_line_end && file.ends_within_line).then(|| CUT_LINE.to_owned())
+            }
         }
     }
 }
@@ -206,19 +221,27 @@ fn format_by_name(path: &Path) -> Option<InputFormat> {
     match name.rsplit_once('.')?.1 {
         "csv" | "tsv" => Some(InputFormat::Csv),
         "toml" => Some(InputFormat::Toml),
+        "yaml" | "yml" => Some(InputFormat::Yaml),
+        "properties" => Some(InputFormat::Properties),
         "env" => Some(InputFormat::Env),
         _ => name.starts_with(".env.").then_some(InputFormat::Env),
     }
 }
 
-/// Returns whether a text starts with an object, or with an array of objects. No other format does.
-fn is_json(head: &[u8]) -> bool {
+/// Returns whether a file has records in JSON, although its name says `named`.
+fn has_records(head: &[u8], named: InputFormat) -> bool {
     let head = text::converted(head);
-    let mut marks = head.iter().filter(|byte| !byte.is_ascii_whitespace());
-    matches!(
-        (marks.next(), marks.next()),
-        (Some(b'{'), _) | (Some(b'['), Some(b'{' | b']'))
-    )
+    let marks: Vec<u8> = head
+        .iter()
+        .copied()
+        .filter(|byte| !byte.is_ascii_whitespace())
+        .collect();
+    match marks.as_slice() {
+        // Only YAML can also start with a brace.
+        [b'{', rest @ ..] => named != InputFormat::Yaml || rest.starts_with(b"\"key\":"),
+        [b'[', b'{' | b']', ..] => true,
+        _ => false,
+    }
 }
 
 /// Reads and checks a whole file, so that an error in it stops the import before the first write.
@@ -242,5 +265,9 @@ fn whole(
         text::checked(&bytes).map_err(|place| CliError::request("invalid_value", place.to_string()))?;
     // A file from Windows gives the same values of several lines.
     let records = parse(&text.replace("\r\n", "\n").replace('\r', "\n")).map_err(invalid)?;
-    Ok(Reader::Whole(records.into_iter(), size as u64))
+    Ok(Reader::Whole(Whole {
+        rest: records.into_iter(),
+        bytes: size as u64,
+        ends_within_line: !text.is_empty() && !text.ends_with(['\n', '\r']),
+    }))
 }

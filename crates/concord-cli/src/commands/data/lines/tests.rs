@@ -7,6 +7,7 @@ use super::*;
 use crate::args::{InputArgs, InputFormat};
 
 mod formats;
+mod settings;
 
 fn read(bytes: &[u8], from_line: usize) -> Result<Lines, String> {
     let mut records = Records::of(
@@ -186,7 +187,9 @@ fn own_records_that_look_like_base64_stay_as_they_are() {
 fn other_forms_are_named_with_the_way_to_read_them() {
     for (text, expected) in [
         ("# settings\nexport A=1\n", "a .env file"),
-        ("db:\n  host: a\n", "YAML"),
+        ("db:\n  host: a\n", "--format yaml"),
+        ("db.host=a\n", "--format properties"),
+        ("{\"db\": {\"host\": \"a\"}}", "--format json-nested"),
         ("---\n", "YAML"),
         ("// keys\n{}", "a comment"),
         ("key;value\na;1\n", "CSV"),

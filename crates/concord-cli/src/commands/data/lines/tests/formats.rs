@@ -6,7 +6,7 @@ use crate::args::InputFormat::{
 };
 
 /// Returns the values by their keys.
-fn stored(format: InputFormat, bytes: &[u8], from_line: usize) -> Result<Value, String> {
+pub(super) fn stored(format: InputFormat, bytes: &[u8], from_line: usize) -> Result<Value, String> {
     stored_with(format, &InputArgs::default(), bytes, from_line).map(|(values, _)| values)
 }
 
@@ -39,7 +39,7 @@ fn stored_with(
 }
 
 #[track_caller]
-fn check_in_every_encoding(format: InputFormat, text: &str, expected: &Value) {
+pub(super) fn check_in_every_encoding(format: InputFormat, text: &str, expected: &Value) {
     for text in [text, text.trim_end(), &text.replace('\n', "\r\n")] {
         for head in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe"] {
             let found = stored(format, &Encoding::of(head).encode(text), 1);

@@ -1,0 +1,117 @@
+//! Reads a .properties file by the rules of Java's `Properties.load`. Dots split a name, and every value is text.
+//!
+//! Unlike Java, it rejects a name that is repeated or missing, half of a surrogate pair, and a file that ends within a
+//! setting. The crate `java-properties` is not used, because it rejects all surrogate pairs and replaces invalid bytes.
+
+use serde_json::Value;
+
+use super::settings::{SEPARATOR, Settings};
+use super::split::Found;
+
+const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
+const SEPARATORS: [char; 2] = ['=', ':'];
+
+/// Returns the records of a text whose lines end with a line feed. Errors contain no value, which may be a secret.
+pub(super) fn records(text: &str) -> Result<Vec<Found>, String> {
+    let mut settings = Settings::default();
+    // The lines of the current setting, and the number of the first one.
+    let mut joined = String::new();
+    let mut start = 1;
+    for (number, line) in (1_usize..).zip(text.lines()) {
+        if line.contains('\0') {
+            return Err(format!(
+                "line {number}: the line has a zero byte: save the text as UTF-8"
+            ));
+        }
+        // A byte order mark stands inside the text if `cat` has joined files.
+        let line = line.trim_start_matches('\u{feff}').trim_start_matches(BLANKS);
+        if joined.is_empty() {
+            if line.is_empty() || line.starts_with(['#', '!']) {
+                continue;
+            }
+            start = number;
+        }
+        joined.push_str(line);
+        if is_continued(line) {
+            joined.pop();
+            continue;
+        }
+        add(&mut settings, start, &joined)?;
+        joined.clear();
+    }
+    if !joined.is_empty() {
+        return Err(format!(
+            "line {start}: a backslash continues this setting, but the file ends: check that it is complete, and write \
+             `\\\\` for a backslash"
+        ));
+    }
+    Ok(settings.into_records())
+}
+
+/// Returns whether a line ends with a backslash that is not itself escaped.
+fn is_continued(line: &str) -> bool {
+    let backslashes = line.len() - line.trim_end_matches('\\').len();
+    backslashes % 2 == 1
+}
+
+fn add(settings: &mut Settings, line: usize, setting: &str) -> Result<(), String> {
+    let (name, value) = split(setting);
+    if name.is_empty() {
+        return Err(format!("line {line}: the name before `=` or `:` is missing"));
+    }
+    let name = unescaped(name).map_err(|reason| format!("line {line}: the name {reason}"))?;
+    let key = settings.key(line, "", &name.replace('.', SEPARATOR))?;
+    let value = unescaped(value).map_err(|reason| format!("line {line}: `{key:.80}` {reason}"))?;
+    settings.add(line, key, Value::String(value))
+}
+
+/// Returns the name and the value with their escapes. Blanks at the end belong to the value.
+fn split(setting: &str) -> (&str, &str) {
+    let mut is_escaped = false;
+    let end = setting.find(|c: char| {
+        let is_end = !is_escaped && (BLANKS.contains(&c) || SEPARATORS.contains(&c));
+        is_escaped = !is_escaped && c == '\\';
+        is_end
+    });
+    let (name, rest) = setting.split_at(end.unwrap_or(setting.len()));
+    let rest = rest.trim_start_matches(BLANKS);
+    let value = rest.strip_prefix(SEPARATORS).unwrap_or(rest);
+    (name, value.trim_start_matches(BLANKS))
+}
+
+/// Replaces the escapes. The text goes through UTF-16, because two `\uXXXX` can be one character.
+fn unescaped(text: &str) -> Result<String, &'static str> {
+    const NO_DIGITS: &str = r"has `\u` without four hexadecimal digits: write `\\` for a backslash";
+    const HALF_PAIR: &str = r"has a `\u` escape that is half of a surrogate pair: add the other half";
+    let mut units: Vec<u16> = Vec::with_capacity(text.len());
+    let mut rest = text;
+    while let Some((plain, escape)) = rest.split_once('\\') {
+        units.extend(plain.encode_utf16());
+        let mut chars = escape.chars();
+        let letter = chars.next();
+        rest = chars.as_str();
+        match letter {
+            Some('u') => {
+                let (digits, after) = rest.split_at_checked(4).ok_or(NO_DIGITS)?;
+                units.push(code_unit(digits).ok_or(NO_DIGITS)?);
+                rest = after;
+            }
+            Some('t') => units.push(u16::from(b'\t')),
+            Some('n') => units.push(u16::from(b'\n')),
+            Some('r') => units.push(u16::from(b'\r')),
+            Some('f') => units.push(0x0c),
+            Some(other) => units.extend_from_slice(other.encode_utf16(&mut [0; 2])),
+            None => {}
+        }
+    }
+    units.extend(rest.encode_utf16());
+    String::from_utf16(&units).map_err(|_| HALF_PAIR)
+}
+
+fn code_unit(digits: &str) -> Option<u16> {
+    // The standard library accepts a sign, and Java does not.
+    if digits.starts_with('+') {
+        return None;
+    }
+    u16::from_str_radix(digits, 16).ok()
+}

@@ -1,0 +1,48 @@
+//! Makes records of the settings in a YAML file. Mappings are split like the tables of TOML, and a list is one value.
+//!
+//! `saphyr-parser` reads the syntax, [`tree`] resolves aliases and merge keys, and [`scalar`] gives each value its type.
+//! Errors contain no value, which may be a secret. That includes tags and aliases, because a password can look like them.
+
+mod scalar;
+mod tree;
+
+use serde_json::Value;
+
+use self::tree::{Content, Field};
+use super::settings::{SEPARATOR, Settings};
+use super::split::Found;
+
+/// Returns a record for each value outside of lists.
+pub(super) fn records(text: &str) -> Result<Vec<Found>, String> {
+    let Some((root, line)) = tree::load(text)? else {
+        return Ok(Vec::new());
+    };
+    let mut settings = Settings::default();
+    match &root.content {
+        Content::Mapping(fields) => add(&mut settings, "", line, fields)?,
+        // A document with nothing but comments is null.
+        Content::Scalar(_, Some(Value::Null)) => {}
+        Content::Scalar(..) | Content::List(_) => {
+            return Err(format!(
+                "line {line}: the file must be a mapping, with lines such as `name: value`, and not a list or a single value"
+            ));
+        }
+    }
+    Ok(settings.into_records())
+}
+
+/// Adds the fields of a mapping that starts in `first_line`. The tree has a limited depth.
+fn add(settings: &mut Settings, prefix: &str, first_line: usize, fields: &[Field]) -> Result<(), String> {
+    for field in fields {
+        // A field from an earlier line came through an alias, and counts for the line that uses it.
+        let line = field.line.max(first_line);
+        let key = settings.key(line, prefix, &field.name)?;
+        if let Content::Mapping(inner) = &field.value.content {
+            add(settings, &format!("{key}{SEPARATOR}"), line, inner)?;
+            continue;
+        }
+        let value = serde_json::to_string(&*field.value).map_err(|error| format!("line {line}: {error}"))?;
+        settings.add(line, key, value)?;
+    }
+    Ok(())
+}
