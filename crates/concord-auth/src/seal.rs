@@ -65,7 +65,7 @@ impl SealKey {
     }
 
     fn tag(&self, padded: &[u8]) -> [u8; TAG_BYTES] {
-        let mac = self.mac(&[b"tag", padded]);
+        let mac = mac_of(self.keyed(), &[b"tag", padded]);
         let mut tag = [0; TAG_BYTES];
         for (to, from) in tag.iter_mut().zip(mac) {
             *to = from;
@@ -74,22 +74,26 @@ impl SealKey {
     }
 
     fn stream(&self, tag: &[u8; TAG_BYTES], bytes: &mut [u8]) {
+        // Setting the key takes as long as the rest of a block, so all blocks share that work.
+        let keyed = self.keyed();
         for (block, chunk) in (0_u32..).zip(bytes.chunks_mut(32)) {
-            let stream = self.mac(&[b"stream", tag, &block.to_be_bytes()]);
+            let stream = mac_of(keyed.clone(), &[b"stream", tag, &block.to_be_bytes()]);
             for (byte, with) in chunk.iter_mut().zip(stream) {
                 *byte ^= with;
             }
         }
     }
 
-    fn mac(&self, parts: &[&[u8]]) -> [u8; 32] {
-        let mut mac =
-            Hmac::<Sha256>::new_from_slice(self.as_bytes()).expect("an HMAC takes keys of any length");
-        for part in parts {
-            mac.update(part);
-        }
-        mac.finalize().into_bytes().into()
+    fn keyed(&self) -> Hmac<Sha256> {
+        Hmac::<Sha256>::new_from_slice(self.as_bytes()).expect("an HMAC takes keys of any length")
     }
+}
+
+fn mac_of(mut keyed: Hmac<Sha256>, parts: &[&[u8]]) -> [u8; 32] {
+    for part in parts {
+        keyed.update(part);
+    }
+    keyed.finalize().into_bytes().into()
 }
 
 impl std::fmt::Debug for SealKey {
