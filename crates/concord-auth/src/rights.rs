@@ -234,8 +234,7 @@ impl Rights {
     /// Returns whether a key of a range may be readable. A pattern such as `a*b` counts for all keys with its literal
     /// prefix, so `false` is certain.
     pub(crate) fn reads_part_of(&self, range: &KeyRange) -> bool {
-        let overlaps = |readable: &KeyRange| !readable.intersection(range).is_empty();
-        self.everywhere.covers(READ) || self.readable.iter().any(overlaps)
+        self.everywhere.covers(READ) || range.overlapping(&self.readable).next().is_some()
     }
 
     /// Returns the index of the segment in which a key lies.
@@ -407,6 +406,14 @@ impl KeyFilter for Rights {
         self.at(key).covers(READ)
     }
 
+    fn shows_all(&self, range: &KeyRange) -> bool {
+        // A pattern such as `a*b` grants nothing over a range, but it can match the only key of one.
+        if range.end().and_then(|end| end.strip_suffix(b"\0")) == Some(range.start()) {
+            return self.shows(range.start());
+        }
+        self.in_place(Place::Range(range)).covers(READ)
+    }
+
     fn ranges(&self) -> &[KeyRange] {
         &self.readable
     }
@@ -552,6 +559,10 @@ mod tests {
             for key in &keys {
                 let at = rights.at(key);
                 prop_assert_eq!(at, sum(&|pattern| pattern.matches(key)), "{:?}", key);
+                if !at.covers(READ) && !key.is_empty() {
+                    let mut around = ranges.iter().filter(|range| range.contains(key));
+                    prop_assert!(around.all(|range| !rights.shows_all(range)));
+                }
                 if at.covers(READ) && !everywhere.covers(READ) {
                     prop_assert!(rights.ranges().iter().any(|range| range.contains(key)));
                     let mut around = ranges.iter().filter(|range| range.contains(key));
@@ -568,6 +579,9 @@ mod tests {
                 let common = inside.fold(at(range.start()), |common, key| common.intersection(at(key)));
                 prop_assert_eq!(rights.over(range), common, "{:?}", range);
                 prop_assert!(common.covers(sum(&|pattern| pattern.covers(range))));
+                prop_assert!(rights.shows_all(range) || !common.covers(READ));
+                let shared = rights.ranges().iter().filter(|shown| !shown.intersection(range).is_empty());
+                prop_assert!(range.overlapping(rights.ranges()).eq(shared));
             }
             prop_assert_eq!(rights.in_place(Place::Anywhere), sum(&|_| true));
             let distinct: BTreeSet<_> = rights.starts.iter().map(|start| rights.text(start.literal)).collect();

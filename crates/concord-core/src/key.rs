@@ -257,6 +257,14 @@ impl KeyRange {
         self.end().is_some_and(|end| end <= self.start())
     }
 
+    /// Returns those of `ranges` that share a key with this one. They must be in order, and must not overlap each other.
+    #[doc(hidden)]
+    pub fn overlapping<'a>(&'a self, ranges: &'a [Self]) -> impl Iterator<Item = &'a Self> {
+        let first = ranges.partition_point(|range| range.end().is_some_and(|end| end <= self.start()));
+        let rest = ranges.get(first..).unwrap_or_default().iter();
+        rest.take_while(move |range| !self.is_empty() && self.end().is_none_or(|end| range.start() < end))
+    }
+
     pub(crate) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         (
             Bound::Included(self.start()),

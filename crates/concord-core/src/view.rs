@@ -39,7 +39,7 @@ use crate::value::CorruptValue;
 use crate::version::ClusterVersion;
 
 pub use changes::{Change, ChangeKind, Changes};
-pub use filter::{KeyFilter, pieces};
+pub use filter::{KeyFilter, filter_in, pieces};
 pub use history::{HistoryPage, HistoryRequest, Version};
 pub use index::{IndexPage, IndexPosition, IndexRequest};
 pub(crate) use index::{key_of as key_of_entry, walk as walk_entries};

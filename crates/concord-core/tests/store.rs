@@ -20,6 +20,7 @@ mod requests;
 mod restore;
 mod sessions;
 mod settings;
+mod shown;
 mod size;
 mod snapshots;
 mod subscriptions;

@@ -15,6 +15,12 @@ pub trait KeyFilter: fmt::Debug + Send + Sync {
     /// Returns whether the reader may see this key.
     fn shows(&self, key: &[u8]) -> bool;
 
+    /// Returns whether the reader may see every key of a range, whether it exists or not. The answer must not depend on
+    /// the stored keys. `false` is always safe, but a read then asks about each key.
+    fn shows_all(&self, _range: &KeyRange) -> bool {
+        false
+    }
+
     /// Returns the ranges outside of which all keys are hidden. They are in order and do not touch each
     /// other. A scan seeks from one to the next.
     fn ranges(&self) -> &[KeyRange];
@@ -28,12 +34,19 @@ pub trait KeyFilter: fmt::Debug + Send + Sync {
     }
 }
 
+/// Returns the filter that a read of a range needs: none if the reader may see all of it.
+pub fn filter_in<'f>(filter: Option<&'f dyn KeyFilter>, range: &KeyRange) -> Option<&'f dyn KeyFilter> {
+    filter.filter(|filter| !filter.shows_all(range))
+}
+
 /// Returns the parts of a range that may contain visible keys, in the order of a scan.
 pub fn pieces(range: &KeyRange, filter: Option<&dyn KeyFilter>, direction: Direction) -> Vec<KeyRange> {
     let Some(filter) = filter else {
         return Vec::from([range.clone()]);
     };
-    let within = filter.ranges().iter().map(|shown| shown.intersection(range));
+    let within = range
+        .overlapping(filter.ranges())
+        .map(|shown| shown.intersection(range));
     let mut pieces: Vec<KeyRange> = within.filter(|piece| !piece.is_empty()).collect();
     if direction == Direction::Descending {
         pieces.reverse();

@@ -5,7 +5,7 @@ mod count;
 use alloc::vec::Vec;
 use core::ops::{Bound, ControlFlow};
 
-use super::filter::{KeyFilter, pieces};
+use super::filter::{KeyFilter, filter_in, pieces};
 use super::past::{self, Step};
 use super::{ReadView, ViewError, check_page_limit};
 use crate::codec::reader::Reader;
@@ -180,23 +180,51 @@ impl ReadView {
         request: &ScanRequest,
         filter: Option<&dyn KeyFilter>,
     ) -> Result<ScanPage, ViewError> {
+        self.fill_page(request, filter, usize::MAX)?.finish()
+    }
+
+    /// Like [`ReadView::scan`], but returns `None` before it has decompressed more than `unpacked_bytes_max`.
+    ///
+    /// # Errors
+    ///
+    /// Like [`ReadView::scan`].
+    #[doc(hidden)]
+    pub fn scan_short(
+        &self,
+        request: &ScanRequest,
+        unpacked_bytes_max: usize,
+    ) -> Result<Option<ScanPage>, ViewError> {
+        let page = self.fill_page(request, None, unpacked_bytes_max)?;
+        if page.has_given_up() {
+            return Ok(None);
+        }
+        page.finish().map(Some)
+    }
+
+    fn fill_page<'f>(
+        &self,
+        request: &ScanRequest,
+        filter: Option<&'f dyn KeyFilter>,
+        unpacked_bytes_max: usize,
+    ) -> Result<PageBuilder<'f>, ViewError> {
         check_page_limit(request.limit, SCAN_PAGE_RECORDS_MAX)?;
         let resumed = request.after.as_ref().map(|position| position.revision);
         let revision = resumed.or(request.revision).unwrap_or(self.revision());
         self.check_revision(revision)?;
 
-        let mut page = PageBuilder::new(request, filter);
+        let mut page = PageBuilder::new(request, revision, unpacked_bytes_max);
         for piece in pieces(&request.range, filter, request.direction) {
-            if page.more || page.damage.is_some() {
+            if page.more || page.damage.is_some() || page.has_given_up() {
                 break;
             }
             let bounds = request.remaining(&piece);
             if is_crossed(bounds) {
                 continue;
             }
+            page.filter = filter_in(filter, &piece);
             self.scan_piece(bounds, request.direction, revision, &mut page);
         }
-        page.finish(revision)
+        Ok(page)
     }
 
     fn scan_piece(
@@ -226,6 +254,21 @@ impl ReadView {
     #[must_use]
     pub fn records<'a>(&'a self, range: &'a KeyRange, direction: Direction) -> Records<'a> {
         self.records_within(range.bounds(), direction)
+    }
+
+    /// Returns the records of a range that a filter shows, in ascending order. It passes any number of hidden keys.
+    #[doc(hidden)]
+    pub fn records_shown<'a>(
+        &'a self,
+        range: &KeyRange,
+        filter: Option<&'a dyn KeyFilter>,
+    ) -> impl Iterator<Item = RecordRef<'a>> + use<'a> {
+        let pieces = pieces(range, filter, Direction::Ascending).into_iter();
+        pieces.filter(|piece| !piece.is_empty()).flat_map(move |piece| {
+            let filter = filter_in(filter, &piece);
+            let records = self.records_within(piece.bounds(), Direction::Ascending);
+            records.filter(move |record| filter.is_none_or(|filter| filter.shows(record.key())))
+        })
     }
 
     fn records_within<'a>(
@@ -289,6 +332,8 @@ fn is_crossed(bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> bool {
 
 /// Collects the records of a page until it is full.
 struct PageBuilder<'f> {
+    revision: Revision,
+    /// The filter for the piece of the range that is being read.
     filter: Option<&'f dyn KeyFilter>,
     /// The number of keys that the filter has hidden.
     hidden: usize,
@@ -297,6 +342,9 @@ struct PageBuilder<'f> {
     records: Vec<Record>,
     count: u64,
     bytes: usize,
+    /// The size after decompression of the compressed values that the page needs so far.
+    unpacked_bytes: usize,
+    unpacked_bytes_max: usize,
     visits: usize,
     /// The last visited key.
     last: Option<Key>,
@@ -306,16 +354,19 @@ struct PageBuilder<'f> {
     damage: Option<CorruptValue>,
 }
 
-impl<'f> PageBuilder<'f> {
-    fn new(request: &ScanRequest, filter: Option<&'f dyn KeyFilter>) -> Self {
+impl PageBuilder<'_> {
+    fn new(request: &ScanRequest, revision: Revision, unpacked_bytes_max: usize) -> Self {
         Self {
-            filter,
+            revision,
+            filter: None,
             hidden: 0,
             output: request.output,
             limit: request.limit,
             records: Vec::new(),
             count: 0,
             bytes: 0,
+            unpacked_bytes: 0,
+            unpacked_bytes_max,
             visits: 0,
             last: None,
             more: false,
@@ -343,6 +394,7 @@ impl<'f> PageBuilder<'f> {
                 return ControlFlow::Break(());
             }
             Step::Record(record) => {
+                self.count_unpacked(&record)?;
                 if let Err(damage) = self.push(record) {
                     self.damage = Some(damage);
                     return ControlFlow::Break(());
@@ -360,6 +412,21 @@ impl<'f> PageBuilder<'f> {
             return ControlFlow::Break(());
         }
         ControlFlow::Continue(())
+    }
+
+    /// Counts what a record takes to decompress, and ends the scan if that is too much.
+    fn count_unpacked(&mut self, record: &RecordRef<'_>) -> ControlFlow<()> {
+        if self.output == ScanOutput::Records && record.stored().is_packed() {
+            self.unpacked_bytes = self.unpacked_bytes.saturating_add(record.value_len());
+        }
+        if self.has_given_up() {
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    }
+
+    const fn has_given_up(&self) -> bool {
+        self.unpacked_bytes > self.unpacked_bytes_max
     }
 
     /// Skips a hidden key. A count has no pages, so it visits every key anyway.
@@ -389,7 +456,8 @@ impl<'f> PageBuilder<'f> {
         Ok(())
     }
 
-    fn finish(self, revision: Revision) -> Result<ScanPage, ViewError> {
+    fn finish(self) -> Result<ScanPage, ViewError> {
+        let revision = self.revision;
         if let Some(damage) = self.damage {
             return Err(damage.into());
         }

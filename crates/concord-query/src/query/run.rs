@@ -10,7 +10,7 @@ use concord_core::key::KeyRange;
 use concord_core::limits::SCAN_PAGE_BYTES;
 use concord_core::record::{Record, RecordRef};
 use concord_core::select::{Access, Candidate, IndexAccess, QueryPosition, Walk};
-use concord_core::view::{Direction, KeyFilter, ReadView, ViewError, pieces};
+use concord_core::view::{Direction, KeyFilter, ReadView, ViewError, filter_in, pieces};
 
 use super::answer::Asked;
 use super::project::projected;
@@ -361,12 +361,16 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
         let (Access::Keys(range), Some(_)) = (access, self.shown) else {
             return view.candidates(access, walk, |candidate| visit(self, candidate));
         };
-        for piece in pieces(range, self.shown, walk.direction) {
+        let shown = self.shown;
+        for piece in pieces(range, shown, walk.direction) {
             let mut flow = ControlFlow::Continue(());
-            view.candidates(&Access::Keys(piece), walk, |candidate| {
+            self.shown = filter_in(shown, &piece);
+            let walked = view.candidates(&Access::Keys(piece), walk, |candidate| {
                 flow = visit(self, candidate);
                 flow
-            })?;
+            });
+            self.shown = shown;
+            walked?;
             if flow.is_break() {
                 break;
             }

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use concord_auth::{Policy, Principal, Read, SealKey, authorize};
+use concord_auth::{Policy, Principal, SealKey, authorize};
 use concord_core::command::Command;
 use concord_core::ids::Revision;
 use concord_core::key::KeyRange;
-use concord_core::view::{KeyFilter, ReadView, ViewError};
+use concord_core::view::{KeyFilter, ReadView, ViewError, filter_in};
 use concord_query::Seal;
 use concord_raft::Published;
 
-use super::{KeyVisibility, keys_of};
+use super::KeyVisibility;
 use crate::error::Error;
 use crate::memory::threads::Search;
 
@@ -41,8 +41,7 @@ impl AuthorizedView {
     /// Returns the filter, unless the caller may read every key of a range.
     #[doc(hidden)]
     pub fn filter_in(&self, range: &KeyRange) -> Option<&dyn KeyFilter> {
-        self.filter()
-            .filter(|_| authorize(self.principal(), Read::Whole(&[keys_of(range)])).is_err())
+        filter_in(self.filter(), range)
     }
 
     /// Returns the oldest revision that the caller may read, or 0. The view has no older history, but the archive has.
@@ -95,10 +94,10 @@ impl AuthorizedView {
 
     /// Returns the seal for cursors that go to a caller who sees only some keys.
     pub fn seal(&self) -> Option<CursorSeal> {
-        let key = Policy::of(self.view())
-            .seal_key()
-            .filter(|_| self.sight.is_confined());
-        key.map(CursorSeal)
+        if !self.sight.is_confined() {
+            return None;
+        }
+        Policy::of(self.view()).seal_key().map(CursorSeal)
     }
 }
 

@@ -55,6 +55,10 @@ impl KeyFilter for KeyVisibility {
         self.principal.rights().shows(key)
     }
 
+    fn shows_all(&self, range: &KeyRange) -> bool {
+        self.principal.rights().shows_all(range)
+    }
+
     fn ranges(&self) -> &[KeyRange] {
         self.principal.rights().ranges()
     }
