@@ -1,10 +1,11 @@
 //! Reads a scan, or one page of it, from a view of the node.
 
 use concord_auth::Read;
+use concord_core::ids::Revision;
 use concord_core::key::KeyRange;
 use concord_core::options::ReadPlan;
 use concord_core::record::RecordRef;
-use concord_core::view::{Direction, ReadView, ScanOutput, ScanPosition, ScanRequest, pieces};
+use concord_core::view::{Direction, ScanOutput, ScanPage, ScanPosition, ScanRequest, pieces};
 use concord_node::archive::{Purpose, Scope};
 use concord_node::service::AuthorizedView;
 use concord_node::{LocalNode, room};
@@ -88,22 +89,24 @@ impl Local {
             let then = self
                 .view_of(&seen, (scope, revision), Purpose::Read, deadline)
                 .await?;
-            return self
-                .running()
-                .searching(seen.search(deadline), move || page(&seen, &then, &request))
-                .await?;
+            let search = seen.search(deadline);
+            let read = move || Ok(page(&seen, &request, then.scan_shown(&request, seen.filter())?));
+            return self.running().searching(search, read).await?;
         }
-        // These scans may take long enough to delay other tasks of the runtime.
-        let is_long = request.output == ScanOutput::Count
-            || request.limit > limits::SCAN_PAGE_DEFAULT
-            || past.is_some_and(|past| past != seen.view().revision());
-        let unpacks = request.output == ScanOutput::Records && seen.view().statistics().packed.values > 0;
-        if !is_long && !unpacks && seen.filter().is_none() {
-            return page(&seen, seen.view(), &request);
+        if is_short(&seen, &request, past)
+            && let Some(found) = seen.view().scan_short(&request, limits::PACK_INLINE_BYTES)?
+        {
+            return Ok(page(&seen, &request, found));
         }
-        self.running()
-            .searching(seen.search(deadline), move || page(&seen, seen.view(), &request))
-            .await?
+        let search = seen.search(deadline);
+        let read = move || {
+            Ok(page(
+                &seen,
+                &request,
+                seen.view().scan_shown(&request, seen.filter())?,
+            ))
+        };
+        self.running().searching(search, read).await?
     }
 
     /// Converts up to `limit` current records of a range. It reads one view, and copies no record.
@@ -115,13 +118,15 @@ impl Local {
         convert: impl Fn(RecordRef<'_>) -> Result<T, Error>,
     ) -> Result<Vec<T>, Error> {
         let seen = self.view(range, |range| Read::Scan(range), &plan).await?;
-        let (view, filter) = (seen.view(), seen.filter());
+        let view = seen.view();
+        let filter = seen.filter_in(range);
         // The capacity must not reveal the number of hidden keys.
         let count = view
             .count_quickly(range, view.revision(), 0)
             .filter(|_| filter.is_none());
         let (mut converted, mut bytes) = (Vec::with_capacity(count.unwrap_or(0).min(limit)), 0);
         for piece in pieces(range, filter, direction) {
+            let filter = seen.filter_in(&piece);
             for record in view.records(&piece, direction) {
                 if converted.len() >= limit {
                     return Ok(converted);
@@ -170,12 +175,20 @@ fn is_of_listing(request: &ScanRequest) -> bool {
     is_below(Kind::Lock.root()) || is_below(Kind::Election.root())
 }
 
-fn page(seen: &AuthorizedView, view: &ReadView, request: &ScanRequest) -> Result<Page, Error> {
-    let page = view.scan_shown(request, seen.filter())?;
+/// Returns whether a scan needs no filter, and visits so few keys that it delays no other task of the runtime. `past` is the
+/// revision that it asks for.
+fn is_short(seen: &AuthorizedView, request: &ScanRequest, past: Option<Revision>) -> bool {
+    request.output != ScanOutput::Count
+        && request.limit <= limits::SCAN_PAGE_DEFAULT
+        && past.is_none_or(|past| past == seen.view().revision())
+        && seen.filter_in(&request.range).is_none()
+}
+
+fn page(seen: &AuthorizedView, request: &ScanRequest, page: ScanPage) -> Page {
     let next = page
         .next
         .map(|position| Cursor::new(&request.range, request.direction, position));
-    Ok(Page {
+    Page {
         records: page.records,
         count: page.count,
         cursor: next.map(|cursor| match seen.seal() {
@@ -184,5 +197,5 @@ fn page(seen: &AuthorizedView, view: &ReadView, request: &ScanRequest) -> Result
         }),
         revision: page.revision,
         now: seen.view().now(),
-    })
+    }
 }

@@ -1,0 +1,70 @@
+//! Tests of the scans that stay on the thread of their caller.
+
+use std::future::IntoFuture as _;
+use std::sync::mpsc;
+
+use concord_auth::{Permission, Permissions};
+use futures::FutureExt as _;
+
+use super::link::open;
+use crate::Concord;
+use crate::concord::Scan;
+use crate::limits::{PACK_INLINE_BYTES, SCAN_PAGE_DEFAULT};
+
+/// Returns a handle whose token may read the keys that match these patterns.
+pub(crate) async fn reader(db: &Concord, patterns: &[&str]) -> Concord {
+    let read = Permissions::of(&[Permission::Read]);
+    db.create_role_at("reader", read, patterns).await.unwrap();
+    let token = db.create_token().role("reader").await.unwrap();
+    db.as_principal(token.secret.expose())
+}
+
+/// Returns whether a scan has its answer in a runtime whose only thread for blocking work is busy.
+fn stays_on_thread(scan: Scan<'_>) -> bool {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().max_blocking_threads(1).build().unwrap();
+    let (release, gate) = mpsc::channel::<()>();
+    drop(runtime.spawn_blocking(move || gate.recv()));
+    let answer = {
+        let _entered = runtime.enter();
+        scan.eventual().into_future().now_or_never()
+    };
+    drop(release);
+    runtime.shutdown_background();
+    answer.transpose().unwrap().is_some()
+}
+
+#[tokio::test]
+async fn a_short_scan_moves_only_if_its_own_page_is_costly() {
+    let db = open().await;
+    let limited = reader(&db, &["own:*", "some:*x"]).await;
+    let before = db.put("own:small:1", "v").await.unwrap().revision;
+    db.put("own:small:2", "a".repeat(2_000)).await.unwrap();
+    let large = "a".repeat(PACK_INLINE_BYTES * 2 / 3);
+    for key in ["own:large:1", "own:large:2", "other"] {
+        db.put(key, large.clone()).await.unwrap();
+    }
+    for db in [&db, &limited] {
+        let scan = |prefix: &str| db.scan().prefix(prefix);
+        assert!(stays_on_thread(scan("own:small:")));
+        assert!(stays_on_thread(scan("own:large:").keys_only()));
+        assert!(stays_on_thread(scan("own:large:").limit(1)));
+
+        assert!(!stays_on_thread(scan("own:large:")));
+        assert!(!stays_on_thread(scan("own:small:").count()));
+        assert!(!stays_on_thread(scan("own:small:").limit(SCAN_PAGE_DEFAULT + 1)));
+        assert!(!stays_on_thread(scan("own:small:").revision(before)));
+
+        let moved = scan("own:large:").await.unwrap().records;
+        assert!(
+            moved
+                .iter()
+                .map(|record| record.text())
+                .eq([Some(large.as_str()); 2])
+        );
+    }
+    // These can pass any number of hidden keys, or seek once for each ACL.
+    assert!(!stays_on_thread(limited.scan().prefix("some:")));
+    assert!(!stays_on_thread(limited.scan().keys_only()));
+    db.shutdown().await.unwrap();
+}
