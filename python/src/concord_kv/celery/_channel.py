@@ -315,7 +315,13 @@ class Channel(StdChannel):
     def _size(self, queue: str) -> int:
         """Counts the waiting jobs, also the delayed ones."""
         with kombu_errors(self._client):
-            return self._count(self._topology.jobs_of(queue), "waiting#")
+            try:
+                return self._count(self._topology.jobs_of(queue), "waiting#")
+            except Error as error:
+                # Celery also declares its queues for commands, replies and events. They need no right.
+                if error.code != "forbidden":
+                    raise
+                return 0
 
     def _count(self, name: str, part: str) -> int:
         return count_keys(self._client, queues.key(name, part))
