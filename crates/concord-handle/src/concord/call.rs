@@ -35,6 +35,7 @@ use concord_query::{Cursor, IndexCursor};
 use self::table::calls;
 use super::access::{self, Insists, IssuedToken, Narrowed, TokenDetails, TokenRequest, Whoami};
 use super::query::Step;
+use super::scan::ScanKind;
 use super::tenants::{Quota, QuotaChange, Tenant};
 use super::undo::{Point, UndoRequest};
 use super::{
@@ -127,8 +128,8 @@ calls! { local:
         = later!(local.history_and_restores(plan, request, with_authors));
     7 Reads settings[plan]() -> Answer<Settings>
         = local.settings(plan);
-    8 Reads scan[plan](request: ScanRequest, cursor: Option<Cursor>) -> Page
-        = later!(local.scan(plan, request, cursor));
+    8 Reads scan_by_form[plan](request: ScanRequest, cursor: Option<Cursor>) -> Page
+        = later!(local.scan_by_form(plan, request, cursor));
     9 Reads query[plan](steps: Vec<Step>, output: Output, at: Option<Revision>, cursor: Option<QueryCursor>) -> Found
         = later!(local.query(plan, &steps, output, at, cursor));
     10 Reads explain[plan](steps: Vec<Step>) -> Answer<Explanation>
@@ -273,6 +274,9 @@ calls! { local:
         = later!(local.poll_position(plan, digest, first));
     95 Reads key_of_lease[plan](key: Key, lease: LeaseId) -> Answer<Option<(Revision, bool)>>
         = local.key_of_lease(plan, key, lease);
+
+    100 Reads scan[plan](request: ScanRequest, cursor: Option<Cursor>, kind: ScanKind) -> Page
+        = later!(local.scan(plan, request, cursor, kind));
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

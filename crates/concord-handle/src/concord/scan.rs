@@ -15,8 +15,8 @@ use futures::stream::{self, TryStreamExt as _};
 
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
-use super::{Concord, call};
-use crate::error::Error;
+use super::{Concord, by_backend, call};
+use crate::error::{Error, ErrorKind};
 use crate::limits;
 use concord_core::options::ReadPlan;
 
@@ -28,6 +28,16 @@ pub struct Scan<'a> {
     request: ScanRequest,
     cursor: Option<Cursor>,
     plan: ReadPlan,
+    kind: ScanKind,
+}
+
+/// Decides the answer to a caller that may read no key of the range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ScanKind {
+    /// The caller gets `forbidden`.
+    Plain,
+    /// It lists locks, elections, services, queues or jobs. The caller gets an empty page.
+    Listing,
 }
 
 /// One page of a scan.
@@ -57,6 +67,7 @@ impl<'a> Scan<'a> {
             request,
             cursor: None,
             plan: concord.read_plan(),
+            kind: ScanKind::Plain,
         }
     }
 
@@ -87,6 +98,13 @@ impl<'a> Scan<'a> {
 
     pub(crate) fn within(mut self, range: KeyRange) -> Self {
         self.request.range = range;
+        self
+    }
+
+    /// Returns an empty page instead of `forbidden` if the caller may read no key of the range: for listings.
+    #[doc(hidden)]
+    pub fn listing(mut self) -> Self {
+        self.kind = ScanKind::Listing;
         self
     }
 
@@ -195,8 +213,29 @@ impl<'a> IntoFuture for Scan<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        call::scan(self.concord, self.plan, self.request, self.cursor)
+        let Self {
+            concord,
+            request,
+            cursor,
+            plan,
+            kind,
+        } = self;
+        let is_local = by_backend!(concord.answering(), _ => true, _ => false);
+        if is_local {
+            return call::scan(concord, plan, request, cursor, kind);
+        }
+        call::scan(concord, plan, request.clone(), cursor.clone(), kind).and_then(move |page| match page {
+            // During a deploy, a process can be the guest of one with release 0.11. Its locks and tables need scans.
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                call::scan_by_form(concord, plan, request, cursor)
+            }
+            page => Operation::ready(page),
+        })
     }
+}
+
+concord_core::wire_enums! {
+    ScanKind { 0 Plain, 1 Listing }
 }
 
 concord_core::wire_structs! {

@@ -37,7 +37,7 @@ impl<T> Queue<T> {
         let (db, keys, part) = (&self.concord, self.keys()?, state.part());
         let (mut entries, mut has_more, mut revision) = (Vec::new(), false, None);
         for range in ranges_after(keys, state, after) {
-            let mut scan = db.scan().within(range).limit(DEAD_JOBS_PAGE_MAX);
+            let mut scan = db.scan().within(range).limit(DEAD_JOBS_PAGE_MAX).listing();
             if let Some(revision) = revision {
                 scan = scan.eventual().min_revision(revision).revision(revision);
             }

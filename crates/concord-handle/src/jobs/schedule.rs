@@ -204,7 +204,12 @@ impl<T> Queue<T> {
     /// Those of [`Concord::scan`](crate::Concord::scan).
     pub async fn schedules(&self) -> Result<Vec<ScheduleInfo>, Error> {
         let (db, keys) = (&self.concord, self.keys()?);
-        list(keys, db.scan().within(keys.range(SCHEDULE)), db.clock().await?.at).await
+        list(
+            keys,
+            db.scan().within(keys.range(SCHEDULE)).listing(),
+            db.clock().await?.at,
+        )
+        .await
     }
 }
 

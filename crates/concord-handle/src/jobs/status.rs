@@ -117,7 +117,7 @@ impl Concord {
 }
 
 async fn first_key(scan: Scan<'_>) -> Result<Option<Key>, Error> {
-    let mut records = std::pin::pin!(scan.keys_only().limit(1).records());
+    let mut records = std::pin::pin!(scan.listing().keys_only().limit(1).records());
     Ok(records.try_next().await?.map(|record| record.key))
 }
 
@@ -197,7 +197,7 @@ fn no_queue(keys: &Keys) -> Error {
 }
 
 async fn status(db: &Concord, keys: &Keys) -> Result<QueueStatus, Error> {
-    let waiting = db.scan().within(keys.range(WAITING)).count().await?;
+    let waiting = db.scan().listing().within(keys.range(WAITING)).count().await?;
     let now = db.clock().await?.at;
     let scan = |range| scan_at(db, range, waiting.revision);
     let count = async |range| scan(range).count().await.map(|page| page.count);
@@ -225,6 +225,7 @@ async fn status(db: &Concord, keys: &Keys) -> Result<QueueStatus, Error> {
 
 fn scan_at(db: &Concord, range: KeyRange, revision: Revision) -> Scan<'_> {
     db.scan()
+        .listing()
         .within(range)
         .eventual()
         .min_revision(revision)

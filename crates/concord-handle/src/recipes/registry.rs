@@ -230,7 +230,7 @@ impl Registry {
     async fn count_instances(&self, prefix: &str) -> Result<Vec<(String, usize)>, Error> {
         let (home, beginning) = Home::of(Kind::Service, prefix)?;
         let scan = self.concord.scan().prefix(home.root() + beginning).keys_only();
-        let records = scan.plan(self.plan).records();
+        let records = scan.listing().plan(self.plan).records();
         pin_mut!(records);
         let mut services: Vec<(String, usize)> = Vec::new();
         while let Some(record) = records.try_next().await? {

@@ -71,6 +71,28 @@ fn connect(link: Direct) -> Concord {
     Calls::over(Arc::new(link), vec!["node".to_owned()], PATIENCE).into()
 }
 
+/// Returns a remote handle for a server that does not know the call with this number.
+pub(crate) fn remote_without(db: &Concord, number: u8) -> Concord {
+    let direct = Direct {
+        db: db.clone(),
+        on_the_way: Box::new(|_| async {}.boxed()),
+    };
+    Calls::over(Arc::new(Older(direct, number)), vec!["node".to_owned()], PATIENCE).into()
+}
+
+#[derive(Debug)]
+struct Older(Direct, u8);
+
+impl Link for Older {
+    fn send(&self, mut attempt: Attempt) -> BoxStream<'static, Result<Delivery, ClientError>> {
+        if attempt.call.first() == Some(&self.1) {
+            // No call has the number 127.
+            attempt.call = vec![127_u8].into();
+        }
+        self.0.send(attempt)
+    }
+}
+
 pub(crate) fn remote(db: &Concord) -> Concord {
     remote_with(db, |_| async {})
 }

@@ -1,4 +1,4 @@
-//! Tests of the scans that stay on the thread of their caller.
+//! Tests of the thread on which a scan runs, and of scans between releases.
 
 use std::future::IntoFuture as _;
 use std::sync::mpsc;
@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use concord_auth::{Permission, Permissions};
 use futures::FutureExt as _;
 
-use super::link::open;
+use super::link::{open, remote, remote_without};
 use crate::Concord;
 use crate::concord::Scan;
 use crate::limits::{PACK_INLINE_BYTES, SCAN_PAGE_DEFAULT};
@@ -66,5 +66,27 @@ async fn a_short_scan_moves_only_if_its_own_page_is_costly() {
     // These can pass any number of hidden keys, or seek once for each ACL.
     assert!(!stays_on_thread(limited.scan().prefix("some:")));
     assert!(!stays_on_thread(limited.scan().keys_only()));
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_form_of_a_scan_decides_only_in_the_call_of_the_previous_release() {
+    const SCAN: u8 = 100;
+    let db = open().await;
+    db.put("app/a", "v").await.unwrap();
+    let limited = reader(&db, &["app/*"]).await;
+    for (db, is_by_form) in [(remote(&limited), false), (remote_without(&limited, SCAN), true)] {
+        assert_eq!(db.scan().prefix("app/").await.unwrap().count, 1);
+        assert_eq!(db.scan().prefix("other/").await.unwrap_err().code(), "forbidden");
+        for scan in [
+            db.scan().prefix("@queue:q#").count(),
+            db.scan().prefix("service:").keys_only(),
+            db.scan().from("lock:").keys_only(),
+        ] {
+            assert_eq!(scan.clone().listing().await.unwrap().count, 0);
+            let plain = scan.await.map(|page| page.count).map_err(|error| error.code());
+            assert_eq!(plain, if is_by_form { Ok(0) } else { Err("forbidden") });
+        }
+    }
     db.shutdown().await.unwrap();
 }

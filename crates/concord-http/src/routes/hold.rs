@@ -341,7 +341,7 @@ impl NamesPage {
                 Some(_) => continue,
             };
             after = None;
-            let scan = app.concord.scan().from(start).plan(plan).keys_only();
+            let scan = app.concord.scan().from(start).plan(plan).keys_only().listing();
             self.add(scan.pages(), &home, prefix).await?;
             if self.next.is_some() {
                 break;

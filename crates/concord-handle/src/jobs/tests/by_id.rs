@@ -324,8 +324,8 @@ async fn a_lookup_and_a_cancellation_scan_no_keys() {
     assert!(db.queue::<u32>("q").get("a").await.unwrap().is_some());
     db.queue::<u32>("q").cancel("a").await.unwrap();
     let calls = Vec::from_iter(std::iter::from_fn(|| calls.try_recv().ok()));
-    // The number of a scan is 8.
-    assert!(calls.len() <= 7 && !calls.contains(&8), "{calls:?}");
+    // The number of a scan is 100.
+    assert!(calls.len() <= 7 && !calls.contains(&100), "{calls:?}");
     node.shutdown().await.unwrap();
 }
 

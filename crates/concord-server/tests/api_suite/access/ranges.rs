@@ -31,15 +31,19 @@ async fn only_the_rights_decide_whether_a_scan_a_count_or_a_query_is_forbidden()
         ("app/billing/", true),
         ("app/empty/", true),
         ("service:billing/", true),
+        ("@queue:", true),
+        ("acme:@queue:mail#waiting#", true),
         ("app/mail/", false),
         ("app/mail/none/", false),
         ("app/", false),
         ("", false),
     ] {
         let query = json!({"prefix": prefix}).to_string();
+        let escaped = prefix.replace('#', "%23");
         for (method, target, body) in [
-            ("GET", format!("/kv?prefix={prefix}"), ""),
-            ("GET", format!("/kv?prefix={prefix}&count_only"), ""),
+            ("GET", format!("/kv?prefix={escaped}"), ""),
+            ("GET", format!("/kv?prefix={escaped}&count_only"), ""),
+            ("GET", format!("/kv?prefix={escaped}&keys_only"), ""),
             ("POST", "/query".to_owned(), query.as_str()),
         ] {
             let status = ask(url, token, method, &target, body).await.status;
@@ -49,13 +53,16 @@ async fn only_the_rights_decide_whether_a_scan_a_count_or_a_query_is_forbidden()
             let errors = [
                 db.scan().prefix(prefix).await.err(),
                 db.scan().prefix(prefix).count().await.err(),
+                db.scan().prefix(prefix).keys_only().await.err(),
                 db.query().prefix(prefix).await.err(),
                 db.table::<String>(prefix).count().await.err(),
             ];
             let codes = errors.map(|error| error.map(|error| error.code()));
-            assert_eq!(codes, [is_forbidden.then_some("forbidden"); 4], "{prefix}");
+            assert_eq!(codes, [is_forbidden.then_some("forbidden"); 5], "{prefix}");
         }
     }
+    let from_locks = ask(url, token, "GET", "/kv?start=lock:&keys_only", "").await;
+    assert_eq!(from_locks.status, 403);
     // A client that calculates its bounds can arrive at an empty range.
     let empty = ask(url, token, "GET", "/kv?start=app/mail/b&end=app/mail/b", "").await;
     assert_eq!(empty.status, 200);
@@ -94,6 +101,9 @@ async fn a_listing_without_any_right_in_its_range_is_empty() {
     }
     for db in handles(&cluster, token) {
         assert!(db.queues("").await.unwrap().is_empty());
+        let queue = db.queue::<()>("q");
+        assert_eq!(queue.status().await.unwrap().waiting, 0);
+        assert!(queue.schedules().await.unwrap().is_empty());
         assert!(db.registry().services().await.unwrap().is_empty());
     }
     cluster.stop().await;

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::{Local, key_pages};
 use crate::concord::Page;
+use crate::concord::scan::ScanKind;
 use crate::error::Error;
 use crate::limits;
 use crate::recipe_name::Kind;
@@ -24,16 +25,31 @@ const BYTES_IN_A_TURN: usize = 256 << 10;
 const RECORD_BYTES: usize = 128;
 
 impl Local {
-    pub(in crate::concord) async fn scan(
+    /// Answers a remote handle of release 0.11, which does not say whether it lists.
+    pub(in crate::concord) async fn scan_by_form(
         &self,
         plan: ReadPlan,
         request: ScanRequest,
         cursor: Option<Cursor>,
     ) -> Result<Page, Error> {
+        let kind = match is_of_listing(&request) {
+            true => ScanKind::Listing,
+            false => ScanKind::Plain,
+        };
+        self.scan(plan, request, cursor, kind).await
+    }
+
+    pub(in crate::concord) async fn scan(
+        &self,
+        plan: ReadPlan,
+        request: ScanRequest,
+        cursor: Option<Cursor>,
+        kind: ScanKind,
+    ) -> Result<Page, Error> {
         if request.output != ScanOutput::Keys || !room::is_scope() {
-            return self.read_page(plan, request, cursor).await;
+            return self.read_page(plan, request, cursor, kind).await;
         }
-        let read = || self.read_page(plan, request.clone(), cursor.clone());
+        let read = || self.read_page(plan, request.clone(), cursor.clone(), kind);
         let bytes_of = |page: &Page| key_pages::bytes_of(page.records.iter().map(|record| &record.key));
         Box::pin(key_pages::reserved(read, bytes_of)).await
     }
@@ -43,6 +59,7 @@ impl Local {
         mut plan: ReadPlan,
         mut request: ScanRequest,
         cursor: Option<Cursor>,
+        kind: ScanKind,
     ) -> Result<Page, Error> {
         if let Some(cursor) = &cursor {
             if request.output == ScanOutput::Count || request.revision.is_some() {
@@ -57,9 +74,9 @@ impl Local {
             tokio::task::yield_now().await;
         }
         let deadline = Instant::now() + plan.timeout;
-        let seen = match is_of_listing(&request) {
-            true => listing_view(self, &request.range, &plan).await?,
-            false => {
+        let seen = match kind {
+            ScanKind::Listing => listing_view(self, &request.range, &plan).await?,
+            ScanKind::Plain => {
                 self.view(&request.range, |range| Read::Scan(range), &plan)
                     .await?
             }
@@ -157,8 +174,7 @@ pub(in crate::concord) async fn listing_view(
     node.view(range, |range| Read::Scan(range), plan).await
 }
 
-/// Returns whether a scan has the form with which a handle lists queues, services, locks or elections. The call of a remote
-/// handle does not say what it is for, so its form decides.
+/// Returns whether a scan has the form with which release 0.11 lists queues, services, locks or elections.
 fn is_of_listing(request: &ScanRequest) -> bool {
     let start = request.range.start();
     let in_tenant = start.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default();
