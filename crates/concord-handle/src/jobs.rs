@@ -15,6 +15,8 @@
 mod clear;
 mod dead;
 mod enqueue;
+#[cfg(feature = "embedded")]
+pub(crate) mod figures;
 mod find;
 mod list;
 mod schedule;

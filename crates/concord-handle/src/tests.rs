@@ -8,7 +8,7 @@ mod lifecycle;
 pub(crate) mod link;
 mod lookups;
 mod polls;
-mod scans;
+pub(crate) mod scans;
 mod steps;
 mod subscriptions;
 mod tables;

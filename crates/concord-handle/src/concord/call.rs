@@ -44,6 +44,7 @@ use super::{
 use crate::answer::{Answer, Entry, Remaining};
 use crate::cluster::{ClusterChoice, ClusterRecovery, Member};
 use crate::error::Error;
+use crate::jobs::QueueStatus;
 
 /// The number of a write: its compression, then the request as the log has it, without a trace context or a guard.
 pub(super) const WRITE: u64 = 0;
@@ -263,6 +264,7 @@ calls! { local:
         = later!(local.leader_wall_clock(plan.timeout));
     90 Reads locate_job[plan](queue: String, id: String) -> Answer<Option<Key>>
         = later!(local.locate_job(plan, queue, id));
+    #[cfg_attr(not(test), expect(dead_code, reason = "only earlier clients send it"))]
     91 Reads tenants_with_queues[plan](prefix: String) -> Vec<String>
         = later!(local.tenants_with_queues(plan, prefix));
     92 Reads tenants_with_services[plan](of_all: bool) -> Vec<String>
@@ -277,6 +279,10 @@ calls! { local:
 
     100 Reads scan[plan](request: ScanRequest, cursor: Option<Cursor>, kind: ScanKind) -> Page
         = later!(local.scan(plan, request, cursor, kind));
+    101 Reads queue_statuses[plan](prefix: String, after: Option<String>, now: Timestamp) -> Vec<QueueStatus>
+        = later!(local.queue_statuses(plan, prefix, after, now));
+    102 Reads queue_status[plan](queue: String, now: Timestamp) -> QueueStatus
+        = later!(local.queue_status(plan, queue, now));
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

@@ -6,6 +6,7 @@ use concord_query::queue::QueueKeys;
 
 use super::{Concord, call};
 use crate::error::Error;
+use crate::jobs::QueueStatus;
 
 impl Concord {
     /// Returns the key that has the state of a job, and the revision at which it has, which is not before `since`. The job
@@ -22,8 +23,18 @@ impl Concord {
         Ok((located.data, located.revision))
     }
 
-    /// Returns the tenants with queues that the caller may read, whose ids have this prefix.
-    pub(crate) async fn tenants_with_queues(&self, prefix: &str) -> Result<Vec<String>, Error> {
-        call::tenants_with_queues(self, self.read_plan(), prefix.to_owned()).await
+    /// Returns a page of the queues with this prefix that the caller may read, after the queue with the name `after`.
+    pub(crate) async fn queue_statuses(
+        &self,
+        prefix: &str,
+        after: Option<String>,
+    ) -> Result<Vec<QueueStatus>, Error> {
+        let now = self.clock().await?.at;
+        call::queue_statuses(self, self.read_plan(), prefix.to_owned(), after, now).await
+    }
+
+    pub(crate) async fn queue_status(&self, keys: &QueueKeys) -> Result<QueueStatus, Error> {
+        let now = self.clock().await?.at;
+        call::queue_status(self, self.read_plan(), keys.name.to_string(), now).await
     }
 }

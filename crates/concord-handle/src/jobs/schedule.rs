@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 
 use concord_core::ids::Timestamp;
 use concord_core::key::Key;
+use concord_core::record::Record;
 use concord_core::value::Value;
 use concord_query::queue::{OVERDUE_MS, SCHEDULE};
 use concord_value::ToDoc as _;
@@ -29,10 +30,12 @@ use self::stored::Stored;
 pub(super) use self::ticker::Ticker;
 use super::Queue;
 use super::stored::{Keys, millis, system_time};
-use crate::concord::Scan;
 use crate::concord::retried::has_write_id;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{SCHEDULE_TEXT_BYTES_MAX, SCHEDULES_MAX};
+
+/// The most schedules that are read of a queue. Concurrent callers can exceed [`SCHEDULES_MAX`] a little.
+pub(super) const SCHEDULES_READ_MAX: usize = 2_000;
 
 /// The times at which a queue gets a job: see [`Queue::ensure_schedule`]. `Display` shows its rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,30 +207,27 @@ impl<T> Queue<T> {
     /// Those of [`Concord::scan`](crate::Concord::scan).
     pub async fn schedules(&self) -> Result<Vec<ScheduleInfo>, Error> {
         let (db, keys) = (&self.concord, self.keys()?);
-        list(
-            keys,
-            db.scan().within(keys.range(SCHEDULE)).listing(),
-            db.clock().await?.at,
-        )
-        .await
+        let now = db.clock().await?.at;
+        let mut records = pin!(db.scan().within(keys.range(SCHEDULE)).listing().records());
+        let mut all = Vec::new();
+        while all.len() < SCHEDULES_READ_MAX
+            && let Some(record) = records.try_next().await?
+        {
+            all.push(ScheduleInfo::of(keys, &record, now));
+        }
+        Ok(all)
     }
 }
 
-/// Reads the schedules that a scan selects.
-pub(super) async fn list(keys: &Keys, scan: Scan<'_>, now: Timestamp) -> Result<Vec<ScheduleInfo>, Error> {
-    let (mut records, mut all) = (pin!(scan.records()), Vec::new());
-    // Concurrent callers can exceed the limit a little.
-    while (all.len() as u64) < SCHEDULES_MAX * 2
-        && let Some(record) = records.try_next().await?
-    {
+impl ScheduleInfo {
+    pub(super) fn of(keys: &Keys, record: &Record, now: Timestamp) -> Self {
         let head = record.parse::<Head>().ok();
         let next = head.as_ref().map(|head| head.next).unwrap_or_default();
-        all.push(ScheduleInfo {
-            name: ticker::name_of(keys, &record),
+        Self {
+            name: ticker::name_of(keys, record),
             schedule: head.map(Head::into_schedule),
             next: system_time(next),
             is_overdue: now.since(next).get() > OVERDUE_MS,
-        });
+        }
     }
-    Ok(all)
 }

@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
-use concord_core::ids::{Revision, Timestamp};
-use concord_core::key::{Key, KeyRange};
-use concord_query::queue::{self, DEAD, PAUSED, RUNNING, SCHEDULE, WAITING, WORKER};
+use concord_query::queue::PAUSED;
 use futures::TryStreamExt as _;
 use serde::{Serialize, Serializer};
 
 use super::Queue;
-use super::stored::{Keys, millis, split_name};
+use super::stored::{Keys, millis};
+use crate::concord::Concord;
 use crate::concord::retried::has_write_id;
-use crate::concord::{Concord, Scan};
 use crate::error::{Error, ErrorKind};
 use crate::limits::QUEUES_LISTED_MAX;
 use crate::txn::{StepResult, key};
@@ -45,6 +43,12 @@ pub struct QueueStatus {
     pub is_paused: bool,
 }
 
+concord_core::wire_structs! {
+    QueueStatus {
+        name, waiting, due, delayed, running, dead, workers, schedules, overdue_schedules, oldest_due, is_paused,
+    }
+}
+
 fn as_millis<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_u64(millis(*time))
 }
@@ -57,7 +61,7 @@ impl Concord {
     ///
     /// Those of [`Concord::scan`].
     pub async fn queues(&self, prefix: &str) -> Result<Vec<QueueStatus>, Error> {
-        self.first_queues(prefix, QUEUES_LISTED_MAX).await
+        self.queue_statuses(prefix, None).await
     }
 
     /// Does the same for any number of queues: for the command line.
@@ -67,58 +71,17 @@ impl Concord {
     /// Those of [`Concord::scan`].
     #[doc(hidden)]
     pub async fn all_queues(&self, prefix: &str) -> Result<Vec<QueueStatus>, Error> {
-        self.first_queues(prefix, usize::MAX).await
-    }
-
-    async fn first_queues(&self, prefix: &str, count_max: usize) -> Result<Vec<QueueStatus>, Error> {
-        let ((tenant, bare), mut found) = (split_name(prefix)?, Vec::new());
-        self.add_queues(tenant, bare, count_max, &mut found).await?;
-        let mut stems = Vec::from_iter(tenant.is_none().then(|| prefix.to_owned()));
-        while let Some(stem) = stems.pop() {
-            let mut tenants = self.tenants_with_queues(&stem).await?;
-            // A full list may lack tenants, and has no cursor. So each next character of an id gets a list of its own.
-            if tenants.len() == QUEUES_LISTED_MAX && count_max > QUEUES_LISTED_MAX {
-                tenants.retain(|id| *id == stem);
-                stems.extend(('-'..='z').rev().map(|next| format!("{stem}{next}")));
-            }
-            for tenant in tenants {
-                self.add_queues(Some(&tenant), "", count_max, &mut found).await?;
+        let mut all: Vec<QueueStatus> = Vec::new();
+        loop {
+            let after = all.last().map(|last| last.name.clone());
+            let page = self.queue_statuses(prefix, after).await?;
+            let is_last = page.len() < QUEUES_LISTED_MAX;
+            all.extend(page);
+            if is_last {
+                return Ok(all);
             }
         }
-        Ok(found)
     }
-
-    async fn add_queues(
-        &self,
-        tenant: Option<&str>,
-        prefix: &str,
-        count_max: usize,
-        found: &mut Vec<QueueStatus>,
-    ) -> Result<(), Error> {
-        let root = queue::root(tenant);
-        let mut range = KeyRange::prefix(format!("{root}{prefix}"));
-        for _ in found.len()..count_max {
-            let Some(first) = first_key(self.scan().within(range.clone())).await? else {
-                break;
-            };
-            let (bare, rest) = queue::split_first(&root, first.as_bytes());
-            let name =
-                bare.map(|bare| tenant.map_or_else(|| bare.to_owned(), |tenant| format!("{tenant}#{bare}")));
-            if let Some(queue) = name
-                .map(|name| self.queue::<()>(name))
-                .filter(|queue| queue.keys.is_ok())
-            {
-                found.push(queue.status().await?);
-            }
-            range = range.intersection(&rest);
-        }
-        Ok(())
-    }
-}
-
-async fn first_key(scan: Scan<'_>) -> Result<Option<Key>, Error> {
-    let mut records = std::pin::pin!(scan.listing().keys_only().limit(1).records());
-    Ok(records.try_next().await?.map(|record| record.key))
 }
 
 impl<T> Queue<T> {
@@ -128,7 +91,7 @@ impl<T> Queue<T> {
     ///
     /// Those of [`Concord::scan`].
     pub async fn status(&self) -> Result<QueueStatus, Error> {
-        status(&self.concord, self.keys()?).await
+        self.concord.queue_status(self.keys()?).await
     }
 
     /// Keeps all workers from claiming jobs until [`Queue::resume`]. Running jobs continue, and new jobs and ticks wait
@@ -178,10 +141,9 @@ impl<T> Queue<T> {
     #[doc(hidden)]
     pub async fn check_exists(&self) -> Result<(), Error> {
         let keys = self.keys()?;
-        if first_key(self.concord.scan().within(keys.range("")))
-            .await?
-            .is_some()
-        {
+        let scan = self.concord.scan().within(keys.range("")).listing();
+        let mut records = std::pin::pin!(scan.keys_only().limit(1).records());
+        if records.try_next().await?.is_some() {
             return Ok(());
         }
         Err(no_queue(keys))
@@ -194,40 +156,4 @@ fn no_queue(keys: &Keys) -> Error {
         keys.name
     );
     Error::new(ErrorKind::NotFound, message)
-}
-
-async fn status(db: &Concord, keys: &Keys) -> Result<QueueStatus, Error> {
-    let waiting = db.scan().listing().within(keys.range(WAITING)).count().await?;
-    let now = db.clock().await?.at;
-    let scan = |range| scan_at(db, range, waiting.revision);
-    let count = async |range| scan(range).count().await.map(|page| page.count);
-    let mut oldest = now;
-    for range in [keys.at_once(), keys.timed()] {
-        let first = first_key(scan(range)).await?;
-        oldest = oldest.min(first.map_or(now, |key| Timestamp::new(keys.parse(WAITING, key.as_bytes()).0)));
-    }
-    let delayed = count(keys.delayed(now)).await?;
-    let schedules = super::schedule::list(keys, scan(keys.range(SCHEDULE)), now).await?;
-    Ok(QueueStatus {
-        name: keys.name.to_string(),
-        waiting: waiting.count,
-        due: waiting.count.saturating_sub(delayed),
-        delayed,
-        running: count(keys.range(RUNNING)).await?,
-        dead: count(keys.range(DEAD)).await?,
-        workers: count(keys.range(WORKER)).await?,
-        schedules: schedules.len() as u64,
-        overdue_schedules: schedules.iter().filter(|schedule| schedule.is_overdue).count() as u64,
-        oldest_due: Duration::from_millis(now.since(oldest).get()),
-        is_paused: count(keys.range(PAUSED)).await? > 0,
-    })
-}
-
-fn scan_at(db: &Concord, range: KeyRange, revision: Revision) -> Scan<'_> {
-    db.scan()
-        .listing()
-        .within(range)
-        .eventual()
-        .min_revision(revision)
-        .revision(revision)
 }

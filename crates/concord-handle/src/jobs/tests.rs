@@ -282,7 +282,15 @@ async fn dead_jobs_have_pages_and_queues_are_listed_by_tenant() {
     assert_eq!(names(&db, "q").await, ["q!", "q", "qq"]);
     assert_eq!(names(&tenant, "acme#").await, ["acme#q"]);
     assert_eq!(names(&tenant, "").await, ["acme#q"]);
-    assert_eq!(names(&db, "").await, ["q!", "q", "qq", "acme#q"]);
+    let all = ["q!", "q", "qq", "acme#q"];
+    assert_eq!(names(&db, "").await, all);
+    for (at, last) in all.into_iter().enumerate() {
+        let rest = db.queue_statuses("", Some(last.to_owned())).await.unwrap();
+        assert_eq!(
+            Vec::from_iter(rest.into_iter().map(|one| one.name)),
+            all[at + 1..]
+        );
+    }
     assert_eq!(
         Puppet::start(worker(&tenant.queue::<u32>("acme#q")))
             .next()

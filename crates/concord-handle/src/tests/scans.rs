@@ -1,6 +1,5 @@
 //! Tests of the thread on which a scan runs, and of scans between releases.
 
-use std::future::IntoFuture as _;
 use std::sync::mpsc;
 
 use concord_auth::{Permission, Permissions};

@@ -400,3 +400,26 @@ fn every_alert_has_its_section_in_the_runbook() {
         expected.collect::<Vec<_>>()
     );
 }
+
+#[tokio::test]
+async fn a_list_of_queues_makes_one_read() {
+    let cluster = Cluster::start(1).await;
+    for number in 0..20 {
+        let queue = cluster.node(0).queue::<u32>(format!("q{number}"));
+        queue.enqueue(&1).await.unwrap();
+    }
+    let reads = async || {
+        let mut sum = 0.0;
+        for consistency in ["strong", "leader", "eventual"] {
+            let figure = cluster.figure(0, "concord_reads_total", &[consistency]).await;
+            sum += figure.unwrap_or_default();
+        }
+        sum
+    };
+    // A scrape may count as a read too.
+    let first = reads().await;
+    let before = reads().await;
+    assert_eq!(cluster.node(0).queues("").await.unwrap().len(), 20);
+    assert_eq!(reads().await - before, before - first + 1.0);
+    cluster.stop().await;
+}

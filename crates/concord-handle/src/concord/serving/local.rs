@@ -13,6 +13,7 @@ mod once;
 mod past;
 mod polls;
 mod query;
+mod queues;
 mod restored;
 pub(super) mod scan;
 pub(in crate::concord) mod serve;

@@ -120,3 +120,28 @@ async fn a_binary_job_of_another_language_fits_a_queue_of_bytes() {
     assert_eq!(Puppet::start(worker(&queue)).next().await.0.value, [0, 255]);
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_list_of_queues_counts_only_the_keys_that_the_caller_may_read() {
+    let db = open().await;
+    for name in ["hidden", "partly", "whole"] {
+        let queue = db.queue::<u32>(name);
+        queue.enqueue(&1).id("other").await.unwrap();
+        queue.enqueue(&2).id("own").after(HOUR).await.unwrap();
+        let hourly = Schedule::every(HOUR).unwrap();
+        queue.ensure_schedule("s", hourly, &3).await.unwrap();
+    }
+    db.put("@queue:stray", "v").await.unwrap();
+    let limited = crate::tests::scans::reader(&db, &["@queue:whole#*", "@queue:partly#*#own"]).await;
+    for db in [remote(&limited), limited] {
+        let listed = db.queues("").await.unwrap();
+        let numbers = listed
+            .iter()
+            .map(|one| (one.name.as_str(), one.due, one.delayed, one.schedules));
+        assert_eq!(Vec::from_iter(numbers), [("partly", 0, 1, 0), ("whole", 1, 1, 1)]);
+        assert_eq!(db.queue::<u32>("partly").status().await.unwrap(), listed[0]);
+        assert_eq!(db.queue::<u32>("hidden").status().await.unwrap().waiting, 0);
+    }
+    assert_eq!(db.queues("").await.unwrap().len(), 3);
+    db.shutdown().await.unwrap();
+}
