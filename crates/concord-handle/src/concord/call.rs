@@ -35,6 +35,7 @@ use concord_query::{Cursor, IndexCursor};
 use self::table::calls;
 use super::access::{self, Insists, IssuedToken, Narrowed, TokenDetails, TokenRequest, Whoami};
 use super::query::Step;
+use super::scan::ScanKind;
 use super::tenants::{Quota, QuotaChange, Tenant};
 use super::undo::{Point, UndoRequest};
 use super::{
@@ -43,6 +44,7 @@ use super::{
 use crate::answer::{Answer, Entry, Remaining};
 use crate::cluster::{ClusterChoice, ClusterRecovery, Member};
 use crate::error::Error;
+use crate::jobs::QueueStatus;
 
 /// The number of a write: its compression, then the request as the log has it, without a trace context or a guard.
 pub(super) const WRITE: u64 = 0;
@@ -127,8 +129,8 @@ calls! { local:
         = later!(local.history_and_restores(plan, request, with_authors));
     7 Reads settings[plan]() -> Answer<Settings>
         = local.settings(plan);
-    8 Reads scan[plan](request: ScanRequest, cursor: Option<Cursor>) -> Page
-        = later!(local.scan(plan, request, cursor));
+    8 Reads scan_by_form[plan](request: ScanRequest, cursor: Option<Cursor>) -> Page
+        = later!(local.scan_by_form(plan, request, cursor));
     9 Reads query[plan](steps: Vec<Step>, output: Output, at: Option<Revision>, cursor: Option<QueryCursor>) -> Found
         = later!(local.query(plan, &steps, output, at, cursor));
     10 Reads explain[plan](steps: Vec<Step>) -> Answer<Explanation>
@@ -262,6 +264,7 @@ calls! { local:
         = later!(local.leader_wall_clock(plan.timeout));
     90 Reads locate_job[plan](queue: String, id: String) -> Answer<Option<Key>>
         = later!(local.locate_job(plan, queue, id));
+    #[cfg_attr(not(test), expect(dead_code, reason = "only earlier clients send it"))]
     91 Reads tenants_with_queues[plan](prefix: String) -> Vec<String>
         = later!(local.tenants_with_queues(plan, prefix));
     92 Reads tenants_with_services[plan](of_all: bool) -> Vec<String>
@@ -273,6 +276,13 @@ calls! { local:
         = later!(local.poll_position(plan, digest, first));
     95 Reads key_of_lease[plan](key: Key, lease: LeaseId) -> Answer<Option<(Revision, bool)>>
         = local.key_of_lease(plan, key, lease);
+
+    100 Reads scan[plan](request: ScanRequest, cursor: Option<Cursor>, kind: ScanKind) -> Page
+        = later!(local.scan(plan, request, cursor, kind));
+    101 Reads queue_statuses[plan](prefix: String, after: Option<String>, now: Timestamp) -> Vec<QueueStatus>
+        = later!(local.queue_statuses(plan, prefix, after, now));
+    102 Reads queue_status[plan](queue: String, now: Timestamp) -> QueueStatus
+        = later!(local.queue_status(plan, queue, now));
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

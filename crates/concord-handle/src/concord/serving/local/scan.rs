@@ -1,10 +1,11 @@
 //! Reads a scan, or one page of it, from a view of the node.
 
 use concord_auth::Read;
+use concord_core::ids::Revision;
 use concord_core::key::KeyRange;
 use concord_core::options::ReadPlan;
 use concord_core::record::RecordRef;
-use concord_core::view::{Direction, ReadView, ScanOutput, ScanPosition, ScanRequest, pieces};
+use concord_core::view::{Direction, ScanOutput, ScanPage, ScanPosition, ScanRequest, pieces};
 use concord_node::archive::{Purpose, Scope};
 use concord_node::service::AuthorizedView;
 use concord_node::{LocalNode, room};
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 
 use super::{Local, key_pages};
 use crate::concord::Page;
+use crate::concord::scan::ScanKind;
 use crate::error::Error;
 use crate::limits;
 use crate::recipe_name::Kind;
@@ -23,16 +25,31 @@ const BYTES_IN_A_TURN: usize = 256 << 10;
 const RECORD_BYTES: usize = 128;
 
 impl Local {
-    pub(in crate::concord) async fn scan(
+    /// Answers a remote handle of release 0.11, which does not say whether it lists.
+    pub(in crate::concord) async fn scan_by_form(
         &self,
         plan: ReadPlan,
         request: ScanRequest,
         cursor: Option<Cursor>,
     ) -> Result<Page, Error> {
+        let kind = match is_of_listing(&request) {
+            true => ScanKind::Listing,
+            false => ScanKind::Plain,
+        };
+        self.scan(plan, request, cursor, kind).await
+    }
+
+    pub(in crate::concord) async fn scan(
+        &self,
+        plan: ReadPlan,
+        request: ScanRequest,
+        cursor: Option<Cursor>,
+        kind: ScanKind,
+    ) -> Result<Page, Error> {
         if request.output != ScanOutput::Keys || !room::is_scope() {
-            return self.read_page(plan, request, cursor).await;
+            return self.read_page(plan, request, cursor, kind).await;
         }
-        let read = || self.read_page(plan, request.clone(), cursor.clone());
+        let read = || self.read_page(plan, request.clone(), cursor.clone(), kind);
         let bytes_of = |page: &Page| key_pages::bytes_of(page.records.iter().map(|record| &record.key));
         Box::pin(key_pages::reserved(read, bytes_of)).await
     }
@@ -42,6 +59,7 @@ impl Local {
         mut plan: ReadPlan,
         mut request: ScanRequest,
         cursor: Option<Cursor>,
+        kind: ScanKind,
     ) -> Result<Page, Error> {
         if let Some(cursor) = &cursor {
             if request.output == ScanOutput::Count || request.revision.is_some() {
@@ -56,9 +74,9 @@ impl Local {
             tokio::task::yield_now().await;
         }
         let deadline = Instant::now() + plan.timeout;
-        let seen = match is_of_listing(&request) {
-            true => listing_view(self, &request.range, &plan).await?,
-            false => {
+        let seen = match kind {
+            ScanKind::Listing => listing_view(self, &request.range, &plan).await?,
+            ScanKind::Plain => {
                 self.view(&request.range, |range| Read::Scan(range), &plan)
                     .await?
             }
@@ -88,22 +106,24 @@ impl Local {
             let then = self
                 .view_of(&seen, (scope, revision), Purpose::Read, deadline)
                 .await?;
-            return self
-                .running()
-                .searching(seen.search(deadline), move || page(&seen, &then, &request))
-                .await?;
+            let search = seen.search(deadline);
+            let read = move || Ok(page(&seen, &request, then.scan_shown(&request, seen.filter())?));
+            return self.running().searching(search, read).await?;
         }
-        // These scans may take long enough to delay other tasks of the runtime.
-        let is_long = request.output == ScanOutput::Count
-            || request.limit > limits::SCAN_PAGE_DEFAULT
-            || past.is_some_and(|past| past != seen.view().revision());
-        let unpacks = request.output == ScanOutput::Records && seen.view().statistics().packed.values > 0;
-        if !is_long && !unpacks && seen.filter().is_none() {
-            return page(&seen, seen.view(), &request);
+        if is_short(&seen, &request, past)
+            && let Some(found) = seen.view().scan_short(&request, limits::PACK_INLINE_BYTES)?
+        {
+            return Ok(page(&seen, &request, found));
         }
-        self.running()
-            .searching(seen.search(deadline), move || page(&seen, seen.view(), &request))
-            .await?
+        let search = seen.search(deadline);
+        let read = move || {
+            Ok(page(
+                &seen,
+                &request,
+                seen.view().scan_shown(&request, seen.filter())?,
+            ))
+        };
+        self.running().searching(search, read).await?
     }
 
     /// Converts up to `limit` current records of a range. It reads one view, and copies no record.
@@ -115,13 +135,15 @@ impl Local {
         convert: impl Fn(RecordRef<'_>) -> Result<T, Error>,
     ) -> Result<Vec<T>, Error> {
         let seen = self.view(range, |range| Read::Scan(range), &plan).await?;
-        let (view, filter) = (seen.view(), seen.filter());
+        let view = seen.view();
+        let filter = seen.filter_in(range);
         // The capacity must not reveal the number of hidden keys.
         let count = view
             .count_quickly(range, view.revision(), 0)
             .filter(|_| filter.is_none());
         let (mut converted, mut bytes) = (Vec::with_capacity(count.unwrap_or(0).min(limit)), 0);
         for piece in pieces(range, filter, direction) {
+            let filter = seen.filter_in(&piece);
             for record in view.records(&piece, direction) {
                 if converted.len() >= limit {
                     return Ok(converted);
@@ -152,8 +174,7 @@ pub(in crate::concord) async fn listing_view(
     node.view(range, |range| Read::Scan(range), plan).await
 }
 
-/// Returns whether a scan has the form with which a handle lists queues, services, locks or elections. The call of a remote
-/// handle does not say what it is for, so its form decides.
+/// Returns whether a scan has the form with which release 0.11 lists queues, services, locks or elections.
 fn is_of_listing(request: &ScanRequest) -> bool {
     let start = request.range.start();
     let in_tenant = start.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default();
@@ -170,12 +191,20 @@ fn is_of_listing(request: &ScanRequest) -> bool {
     is_below(Kind::Lock.root()) || is_below(Kind::Election.root())
 }
 
-fn page(seen: &AuthorizedView, view: &ReadView, request: &ScanRequest) -> Result<Page, Error> {
-    let page = view.scan_shown(request, seen.filter())?;
+/// Returns whether a scan needs no filter, and visits so few keys that it delays no other task of the runtime. `past` is the
+/// revision that it asks for.
+fn is_short(seen: &AuthorizedView, request: &ScanRequest, past: Option<Revision>) -> bool {
+    request.output != ScanOutput::Count
+        && request.limit <= limits::SCAN_PAGE_DEFAULT
+        && past.is_none_or(|past| past == seen.view().revision())
+        && seen.filter_in(&request.range).is_none()
+}
+
+fn page(seen: &AuthorizedView, request: &ScanRequest, page: ScanPage) -> Page {
     let next = page
         .next
         .map(|position| Cursor::new(&request.range, request.direction, position));
-    Ok(Page {
+    Page {
         records: page.records,
         count: page.count,
         cursor: next.map(|cursor| match seen.seal() {
@@ -184,5 +213,5 @@ fn page(seen: &AuthorizedView, view: &ReadView, request: &ScanRequest) -> Result
         }),
         revision: page.revision,
         now: seen.view().now(),
-    })
+    }
 }
