@@ -20,8 +20,10 @@ static IS_OURS: AtomicBool = AtomicBool::new(false);
 /// program cannot be started again.
 pub(crate) fn fit_allocator() {
     IS_OURS.store(true, Ordering::Relaxed);
-    // A client command with such an argument only starts a little later.
-    if env::args_os().any(|word| word == "start" || Path::new(&word).ends_with("etcd")) {
+    // A client command with such an argument only starts a little later. A command after `--`, such as `npm start`, must
+    // not inherit the options.
+    let mut words = env::args_os().take_while(|word| word != "--");
+    if words.any(|word| word == "start" || Path::new(&word).ends_with("etcd")) {
         fit_allocator_to(usable_memory_bytes());
     }
 }
