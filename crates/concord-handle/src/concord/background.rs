@@ -137,12 +137,14 @@ impl Concord {
     }
 
     /// Returns how often another cluster has begun to answer this handle.
-    pub(crate) fn cluster_changes(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn cluster_changes(&self) -> u64 {
         by_backend!(self, _ => 0, remote => remote.calls.cluster_changes())
     }
 
     /// Fails with lost history unless [`Concord::cluster_changes`] is still `changes`.
-    pub(crate) fn check_cluster(&self, changes: u64) -> Result<(), Error> {
+    #[doc(hidden)]
+    pub fn check_cluster(&self, changes: u64) -> Result<(), Error> {
         by_backend!(self, _ => Ok(()), remote => remote.calls.check_cluster(changes))
     }
 
