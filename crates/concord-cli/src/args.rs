@@ -31,6 +31,7 @@ mod output_format;
 mod params;
 mod query;
 mod queue;
+mod settings;
 mod start;
 mod subscription;
 mod suggest;
@@ -74,6 +75,7 @@ pub(crate) use self::output_format::asks_for_json;
 pub(crate) use self::params::ParamArgs;
 pub(crate) use self::query::QueryArgs;
 pub(crate) use self::queue::{AddJobArgs, DeadJobsArgs, QueueCommand};
+pub(crate) use self::settings::{MirrorArgs, RunArgs};
 pub use self::start::{ConfigArgs, ConfigCommand, StartArgs};
 pub(crate) use self::subscription::{ConsumeArgs, SubscriptionCommand};
 pub(crate) use self::suggest::{suggest_command, suggest_separator};
@@ -188,6 +190,10 @@ pub(crate) enum Command {
     Revert(Box<RevertArgs>),
     /// Print changes of keys as they happen, until stopped.
     Watch(Box<WatchArgs>),
+    /// Start a program with the keys under some prefixes as environment variables.
+    Run(Box<RunArgs>),
+    /// Keep the keys under some prefixes in a JSON, TOML, YAML or .env file, and run a command after each change.
+    Mirror(Box<MirrorArgs>),
     /// Manage leases. When a lease expires, its keys are deleted.
     #[command(subcommand)]
     Lease(LeaseCommand),

@@ -5,5 +5,6 @@ pub(crate) mod cluster;
 pub(crate) mod data;
 pub(crate) mod files;
 pub(crate) mod recipes;
+pub(crate) mod settings;
 
 pub(crate) mod options;

@@ -23,6 +23,9 @@ use crate::error::CliError;
 const KILLS_MAX: usize = 50;
 pub(crate) const KILL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The variables that no setting may replace.
+pub(crate) const RESERVED_VARIABLES: [&str; 2] = ["PATH", "HOME"];
+
 /// A signal that this program handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(windows, expect(dead_code, reason = "Windows has only the requests to end"))]

@@ -18,7 +18,10 @@ const PROBE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs beside a command. After each failure of its background work, it finds out whether the cluster answers.
 pub(crate) fn report(db: Concord, command: &Command) -> impl Future<Output = Infallible> + use<> {
-    let notes_refusals = matches!(command, Command::Registry(RegistryCommand::Register(_)));
+    let notes_refusals = matches!(
+        command,
+        Command::Registry(RegistryCommand::Register(_)) | Command::Mirror(_)
+    );
     follow(db, notes_refusals)
 }
 

@@ -17,6 +17,7 @@ use crate::commands::data::{
 use crate::commands::files::{cert, context, doctor, manual, recover};
 use crate::commands::options;
 use crate::commands::recipes::{election, hold, lease, queue, registry};
+use crate::commands::settings;
 use crate::directory;
 use crate::error::CliError;
 use crate::node::{self, NodeCommands};
@@ -296,6 +297,8 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         | Command::Rollback(_)
         | Command::Revert(_)
         | Command::Watch(_)
+        | Command::Run(_)
+        | Command::Mirror(_)
         | Command::Lease(_)
         | Command::Index(_)
         | Command::Lock(_)
@@ -328,7 +331,11 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
     {
         return status::ready_of_directory(&client, args.wait).await;
     }
-    let mut session = Session::new(&client, directory::opener_of(&command)).await?;
+    let opener = directory::opener_of(&command);
+    if let Command::Run(args) = &command {
+        return settings::run(args, &client, opener).await;
+    }
+    let mut session = Session::new(&client, opener).await?;
     if let Some(directory) = &session.directory {
         directory.note_gaps(&command);
     }
@@ -379,6 +386,7 @@ async fn dispatch(s: &mut Session, mut command: Command, client: &ClientArgs) ->
         Command::Rollback(args) => undo::rollback(s, &args).await,
         Command::Revert(args) => undo::revert(s, &args).await,
         Command::Watch(args) => watch::watch(s, &args).await,
+        Command::Mirror(args) => settings::mirror(s, &args, client).await,
         Command::Lease(command) => lease::run(s, &command).await,
         Command::Query(args) => query::query(s, &args).await,
         Command::Index(command) => index::run(s, &command).await,
@@ -403,6 +411,7 @@ async fn dispatch(s: &mut Session, mut command: Command, client: &ClientArgs) ->
         Command::Cluster(UnderCluster::Change(command)) => change::run(s, &command).await,
         Command::Backup(command) => backup::run(s, &command).await,
         Command::Start(_)
+        | Command::Run(_)
         | Command::Etcd
         | Command::Config(_)
         | Command::Cert(_)
@@ -484,6 +493,8 @@ impl Command {
             Self::Rollback(args) => Some(&args.client),
             Self::Revert(args) => Some(&args.client),
             Self::Watch(args) => Some(&args.client),
+            Self::Run(args) => Some(&args.client),
+            Self::Mirror(args) => Some(&args.client),
             Self::Lease(command) => Some(command.client_args()),
             Self::Query(args) => Some(&args.client),
             Self::Index(command) => Some(command.client_args()),

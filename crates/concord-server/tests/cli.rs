@@ -8,6 +8,8 @@ mod bench;
 mod compare;
 mod contexts;
 #[cfg(target_os = "linux")]
+mod delivery;
+#[cfg(target_os = "linux")]
 mod directory;
 mod encryption;
 #[cfg(feature = "etcd")]

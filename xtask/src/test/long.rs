@@ -7,6 +7,7 @@
 pub(super) const TESTS: &[&str] = &[
     // The server, as processes.
     "cli::backups::",
+    "cli::delivery::",
     "cli::directory::",
     "cli::encryption::",
     "cli::exports::",

@@ -26,6 +26,8 @@ const FORMS: &[&str] = &[
     "concord lock list -- true",
     "concord diff 113 prod@now --prefix a/ --to-prefix b/ --keys-only",
     "concord import f --prefix a/ --to-prefix b/ --if-absent --prune --dry-run",
+    "concord run --prefix a/ --prefix b/ --cache c -- web --port 80",
+    "concord mirror web.json --prefix a/ --prefix b/ --once -- systemctl reload web",
     "concord members",
     "concord token create --name n --role a --role b --permissions read,write --ttl 30d",
     "concord token rotate n --grace 1h",

@@ -10,7 +10,7 @@ pub(crate) mod key;
 pub(crate) mod keyspace;
 mod lines;
 pub(crate) mod query;
-mod rights;
+pub(crate) mod rights;
 pub(crate) mod subscription;
 pub(crate) mod transfer;
 pub(crate) mod undo;

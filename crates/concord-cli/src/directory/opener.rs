@@ -70,7 +70,9 @@ pub(crate) fn opener_of(command: &Command) -> Opener {
         | Command::Audit(_)
         | Command::Backup(BackupCommand::List(_))
         | Command::Cluster(UnderCluster::Status(_) | UnderCluster::Members(_)) => Opener::Inspect,
+        Command::Mirror(args) if args.once => READ,
         Command::Watch(_)
+        | Command::Mirror(_)
         | Command::Election(ElectionCommand::Observe { .. })
         | Command::Registry(RegistryCommand::Watch { .. }) => Opener::Follow,
         Command::Backup(BackupCommand::Create(args)) if args.to.is_some() => Opener::Backup {
@@ -79,6 +81,7 @@ pub(crate) fn opener_of(command: &Command) -> Opener {
         Command::Export(args) if args.revision.is_some() || args.at.is_some() => READ_PAST,
         Command::Diff(_) => READ_PAST,
         Command::Export(_)
+        | Command::Run(_)
         | Command::Ttl(_)
         | Command::History(_)
         | Command::Changes(_)

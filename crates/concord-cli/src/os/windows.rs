@@ -3,18 +3,18 @@
 mod job;
 
 use std::ffi::OsStr;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Seek as _, SeekFrom};
 use std::os::windows::fs::FileExt as _;
 use std::os::windows::io::AsHandle;
 use std::path::{Component, Path, PathBuf, Prefix};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use tokio::signal::windows as events;
 use winapi_util::{HandleRef, console};
 
 pub(crate) use self::job::Job;
-use super::Signal;
+use super::{Outcome, Signal};
 
 /// The console is closing, and Windows ends all of its processes.
 pub(crate) const HANGUP_MAY_RELOAD: bool = false;
@@ -40,6 +40,24 @@ pub(crate) fn check_executable(program: &OsStr) -> io::Result<()> {
 }
 
 pub(crate) const HOME: &str = "USERPROFILE";
+
+/// Windows cannot replace a process, so this one waits for the command.
+pub(crate) async fn replace_process(command: Command) -> io::Result<Outcome> {
+    // The command gets the events of the console too, and decides whether it ends.
+    let _signals = Signals::listen()?;
+    let mut job = Job::spawn(command, crate::output::note).await?;
+    Ok(job.exited().await)
+}
+
+/// The new file keeps the access list that it has inherited from its folder.
+pub(crate) const fn copy_access(_: &File, _: &File) -> io::Result<()> {
+    Ok(())
+}
+
+/// The access list of the folder decides who may write a file.
+pub(crate) const fn is_trusted(_: &Metadata) -> bool {
+    true
+}
 
 /// A new file inherits the access list of its folder, so no file needs another owner.
 #[derive(Debug)]

@@ -61,6 +61,16 @@ pub(super) async fn readable(db: &Concord, given: &str, accepts_part: bool) -> R
     Ok(scope.prefix)
 }
 
+/// Fails unless the token may read all keys with a prefix.
+pub(crate) async fn check_whole(db: &Concord, prefix: &str) -> Result<(), CliError> {
+    let scope = Scope::of(db, prefix).await?;
+    if !scope.is_whole {
+        let message = format!("{}: use a narrower prefix or another token", scope.gap());
+        return Err(CliError::request("forbidden", message));
+    }
+    Ok(())
+}
+
 /// Returns the prefix under which `--prune` deletes. It is that of an export, so that no key is deleted for being outside of it.
 pub(super) async fn prunable(db: &Concord, given: &str) -> Result<String, Error> {
     let scope = Scope::of(db, given).await?;

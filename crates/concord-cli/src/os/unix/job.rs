@@ -102,11 +102,8 @@ impl Job {
             command.spawn()
         };
         let child = match spawn(&mut command) {
-            // A shell runs a script without `#!`, and rejects a program for another machine.
             Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
-                let mut shell = Command::new("/bin/sh");
-                shell.args(["-c", r#"exec "$0" "$@""#]);
-                spawn(&mut started_by(shell, &command))
+                spawn(&mut in_shell(&command))
             }
             other => other,
         };
@@ -323,4 +320,11 @@ pub(super) fn started_by(mut launcher: Command, command: &Command) -> Command {
         .args(command.get_args())
         .envs(variables);
     launcher
+}
+
+/// For a file that the system cannot execute. A shell runs a script without `#!`, and rejects a program for another machine.
+pub(super) fn in_shell(command: &Command) -> Command {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", r#"exec "$0" "$@""#]);
+    started_by(shell, command)
 }

@@ -1,0 +1,18 @@
+//! Commands that deliver settings to a program: `run` as variables, and `mirror` as a file.
+//!
+//! Both read all prefixes at one revision (`source`), and refuse what is obviously wrong. No message contains a value.
+
+mod cache;
+mod file;
+mod format;
+mod mirror;
+mod reload;
+mod run;
+mod setting;
+mod source;
+mod tree;
+mod variables;
+mod yaml;
+
+pub(crate) use self::mirror::mirror;
+pub(crate) use self::run::run;

@@ -1,0 +1,116 @@
+//! `concord run`: starts a program with its settings as environment variables.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io;
+use std::process::Command;
+
+use concord_kv::interface::directory::Opener;
+
+use super::source::{self, Snapshot};
+use super::{cache, setting, variables};
+use crate::args::{ClientArgs, RunArgs};
+use crate::error::{CliError, Exit};
+use crate::os;
+use crate::output::note;
+use crate::session::Session;
+
+/// The most bytes of `NAME=VALUE` that Linux accepts. Other systems get the same limit.
+const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
+
+/// The values of variables by their names.
+type Environment = BTreeMap<String, String>;
+
+/// `concord run`. It has its own session, which ends before the program starts.
+pub(crate) async fn run(args: &RunArgs, client: &ClientArgs, opener: Opener) -> Result<(), CliError> {
+    source::check_prefixes(&args.keys.prefixes)?;
+    let environment = match read(args, client, opener).await {
+        Ok(snapshot) => of_snapshot(args, snapshot)?,
+        Err(error) if Exit::of(error.code()) == Exit::Unavailable => of_cache(args, error)?,
+        Err(error) => return Err(error),
+    };
+    start(&args.command, &environment).await
+}
+
+async fn read(args: &RunArgs, client: &ClientArgs, opener: Opener) -> Result<Snapshot, CliError> {
+    let session = Session::new(client, opener).await?;
+    let snapshot = source::read(&session.db, &args.keys.prefixes).await;
+    // The program may open the same directory.
+    let closed = match session.directory {
+        Some(directory) => directory.close().await,
+        None => Ok(()),
+    };
+    let snapshot = snapshot?;
+    closed.map(|()| snapshot)
+}
+
+/// Checks the settings, and keeps them in the cache.
+fn of_snapshot(args: &RunArgs, snapshot: Snapshot) -> Result<Environment, CliError> {
+    snapshot.notes().iter().for_each(|text| note(text));
+    let mut environment = Environment::new();
+    for (name, variable) in variables::of_layers(setting::of_layers(snapshot.layers)?)? {
+        if name.len() + 1 + variable.value.len() > VARIABLE_BYTES_MAX {
+            let message = format!(
+                "the key `{:.1024}` gives a variable of more than {VARIABLE_BYTES_MAX} bytes: deliver it in a file with \
+                 `concord mirror`",
+                variable.key
+            );
+            return Err(CliError::request("value_too_large", message));
+        }
+        environment.insert(name, variable.value);
+    }
+    if let Some(path) = &args.cache
+        && let Err(error) = cache::store(path, &args.keys.prefixes, &environment)
+    {
+        note(&format!("cannot write the cache {}: {error}", path.display()));
+    }
+    Ok(environment)
+}
+
+/// Returns the cached variables, or else the error of the outage.
+fn of_cache(args: &RunArgs, outage: CliError) -> Result<Environment, CliError> {
+    let Some(path) = &args.cache else {
+        return Err(outage);
+    };
+    let name = path.display();
+    match cache::load(path, &args.keys.prefixes) {
+        Ok(environment) => {
+            note(&format!(
+                "the cluster is unavailable, so the settings come from the cache {name} and may be old: {outage}"
+            ));
+            Ok(environment)
+        }
+        Err(error) => Err(CliError::Stopped {
+            error: Box::new(outage),
+            hint: format!("cannot use the cache {name}: {error}"),
+        }),
+    }
+}
+
+async fn start(words: &[OsString], environment: &Environment) -> Result<(), CliError> {
+    let Some((program, arguments)) = words.split_first() else {
+        return Err(CliError::Usage("`run` needs a command after `--`".to_owned()));
+    };
+    let mut command = Command::new(program);
+    command.args(arguments).envs(environment);
+    match os::replace_process(command).await {
+        Ok(outcome) if outcome.code() == 0 => Ok(()),
+        Ok(outcome) => Err(CliError::Exited(outcome.code())),
+        Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => Err(too_large(environment)),
+        Err(source) => Err(CliError::NotRun {
+            program: program.display().to_string(),
+            source,
+        }),
+    }
+}
+
+/// The limit for all variables depends on the system and on the size of the stack, so only the start can tell.
+fn too_large(environment: &Environment) -> CliError {
+    let sizes = environment.iter().map(|(name, value)| name.len() + value.len());
+    let message = format!(
+        "the variables have {} bytes together, which is more than this system accepts: deliver them in a file with \
+         `concord mirror`",
+        sizes.sum::<usize>()
+    );
+    CliError::request("value_too_large", message)
+}

@@ -1,0 +1,200 @@
+//! `concord run` and `concord mirror`, which deliver settings to programs.
+
+mod formats;
+mod mirror;
+mod run;
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Command, Output};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use super::{stderr, stdout};
+use crate::process::{Cluster, concord, eventually, retry, succeeded};
+
+/// One node, and the folder in which the commands run.
+struct Setup {
+    cluster: Cluster,
+    folder: TempDir,
+}
+
+impl Setup {
+    async fn new() -> Self {
+        Self {
+            cluster: Cluster::start(1).await,
+            folder: TempDir::new().unwrap(),
+        }
+    }
+
+    /// Turns access control on. A command without a token of its own has the root token.
+    async fn with_tokens() -> Self {
+        let mut setup = Self {
+            cluster: Cluster::of(1),
+            folder: TempDir::new().unwrap(),
+        };
+        let mut start = setup.cluster.node(1).command();
+        start.env("CONCORD_AUTH_MODE", "on");
+        start.env("CONCORD_AUTH_ROOT_TOKEN_FILE", setup.path("root"));
+        setup.cluster.node(1).start_as(start);
+        retry("the root token works", async || {
+            succeeded(setup.output("token list --token-file root"))
+        })
+        .await;
+        setup
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// Returns the text of a file, which is empty if it does not exist.
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).unwrap();
+    }
+
+    /// What follows ` -- ` in the line is a script for `sh`.
+    fn command(&self, line: &str) -> Command {
+        let mut command = concord();
+        command.current_dir(self.folder.path());
+        let node = self.cluster.nodes.first().unwrap();
+        command.env("CONCORD_ENDPOINTS", node.http.to_string());
+        if self.path("root").exists() {
+            command.env("CONCORD_TOKEN_FILE", self.path("root"));
+        }
+        match line.split_once(" -- ") {
+            Some((words, script)) => command.args(words.split(' ')).args(["--", "sh", "-c", script]),
+            None => command.args(line.split(' ')),
+        };
+        command
+    }
+
+    fn output(&self, line: &str) -> Output {
+        self.command(line).output().unwrap()
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        let output = self.output(line);
+        assert!(output.status.success(), "{line}: {}", stderr(&output));
+        stdout(&output).to_owned()
+    }
+
+    /// Expects an exit code and a part of the error, and that the error does not have the value `hunter2`.
+    #[track_caller]
+    fn fails(&self, line: &str, exit: i32, said: &str) {
+        let output = self.output(line);
+        let error = stderr(&output);
+        assert_eq!(output.status.code(), Some(exit), "{line}: {error}");
+        assert!(
+            error.contains(said) && !error.contains("hunter2"),
+            "{line}: {error}"
+        );
+        assert_eq!(stdout(&output), "", "{line}");
+    }
+
+    /// Starts a command whose standard error goes to the file `notes`.
+    fn start(&self, line: &str) -> Background {
+        let notes = File::create(self.path("notes")).unwrap();
+        Background(self.command(line).stderr(notes).spawn().unwrap())
+    }
+
+    /// Waits until a file contains a text.
+    async fn wait_for(&self, name: &str, text: &str) {
+        retry(&format!("{name} has {text:?}"), async || {
+            let found = self.read(name);
+            match found.contains(text) {
+                true => Ok(()),
+                false => Err((found, self.read("notes"))),
+            }
+        })
+        .await;
+    }
+}
+
+/// A command that is killed at the end of its test.
+struct Background(Child);
+
+impl Background {
+    /// Sends SIGTERM, and returns the exit code.
+    async fn terminate(mut self) -> Option<i32> {
+        kill_process(Pid::from_child(&self.0), Signal::TERM).unwrap();
+        let status = eventually("it ends", async || self.0.try_wait().unwrap()).await;
+        status.code()
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        // Both fail only if it has ended.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[tokio::test]
+async fn ten_thousand_settings_arrive_from_several_pages() {
+    let setup = Setup::new().await;
+    let mut lines = String::new();
+    for number in 0..10_000 {
+        lines.push_str(&format!("K{number:04}={number}\n"));
+    }
+    setup.write("in.env", &lines);
+    setup.ok("import in.env --to-prefix app/ --timeout 60s");
+    setup.ok("put first/k0000 replaced");
+    let prefixes = "--prefix first/ --prefix app/ --timeout 60s";
+    assert_eq!(
+        setup.ok(&format!("run {prefixes} -- echo $K0000 $K9999")),
+        "0 9999\n"
+    );
+    setup.ok(&format!("mirror out.env {prefixes} --once"));
+    assert!(setup.read("out.env") == lines);
+}
+
+#[tokio::test]
+async fn what_is_obviously_wrong_starts_nothing_and_writes_nothing() {
+    let setup = Setup::new().await;
+    for key in [
+        "twice/a-b",
+        "twice/a/b",
+        "system/path",
+        "digit/2fa",
+        "own/",
+        "own/a",
+    ] {
+        setup.ok(&format!("put {key} hunter2"));
+    }
+    setup.write("nul.json", r#"{"key": "nul/a", "value": "hunter2\u0000"}"#);
+    setup.ok("import nul.json");
+    for (prefix, exit, said) in [
+        ("twice", 2, "`twice/`"),
+        ("none/", 3, "`none/`"),
+        ("twice/", 4, "`twice/a-b`"),
+        ("system/", 4, "`system/path`"),
+        ("digit/", 4, "`digit/2fa`"),
+        ("own/", 4, "`own/`"),
+        ("nul/", 4, "`nul/a`"),
+    ] {
+        setup.fails(
+            &format!("run --prefix {prefix} --cache cache -- echo started"),
+            exit,
+            said,
+        );
+        setup.fails(
+            &format!("mirror a.env --prefix {prefix} --once -- echo started"),
+            exit,
+            said,
+        );
+    }
+    setup.ok("put twice/a hunter2");
+    setup.fails("mirror a.json --prefix twice/ --once", 4, "`twice/a/b`");
+    setup.fails("mirror a.conf --prefix twice/", 2, "gives no format");
+    for name in ["cache", "a.env", "a.json", "a.conf"] {
+        assert!(!setup.path(name).exists(), "{name}");
+    }
+}
