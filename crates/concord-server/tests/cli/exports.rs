@@ -101,8 +101,18 @@ async fn an_export_without_room_deletes_nothing() {
         let status = export(command, node, output.unwrap()).wait().unwrap();
         (status.success(), fs::read(file.path()).unwrap())
     };
-    let ends: Vec<usize> = (0..whole.len()).filter(|at| whole[*at] == b'\n').collect();
+    let ends_of =
+        |bytes: &[u8]| -> Vec<usize> { (0..bytes.len()).filter(|at| bytes[*at] == b'\n').collect() };
     for appends in [false, true] {
+        // An appended record gets spaces if it would end with a page.
+        let (_, written) = write(2 * whole.len(), appends);
+        assert!(
+            written
+                .iter()
+                .filter(|byte| !appends || **byte != b' ')
+                .eq(&whole)
+        );
+        let ends = ends_of(&written);
         // The room ends with a record, without and with its line end.
         for end in [0, 1, 24, 25, 999, KEYS - 2].map(|record| ends[record]) {
             for bytes_max in [end, end + 1] {
@@ -111,8 +121,9 @@ async fn an_export_without_room_deletes_nothing() {
                 assert_refused(node, &output);
             }
         }
-        assert!(write(whole.len(), appends) == (true, whole.clone()));
+        assert!(write(written.len(), appends) == (true, written));
     }
+    let ends = ends_of(&whole);
     // A full disk takes the new length of a file, but only a part of the bytes.
     for end in [ends[3] - 5, ends[3], ends[3] + 1] {
         assert_refused(node, &[&whole[..end], &[0; 100]].concat());

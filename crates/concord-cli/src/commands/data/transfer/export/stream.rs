@@ -5,12 +5,17 @@
 //! - Each write but the last ends inside a record.
 //! - A pipe takes each write completely or not at all, because none is larger than [`PIPE_BYTES_MAX`].
 //! - A file can take a part, if the disk is full or the process is killed. So it gets its new length first, and the missing
-//!   part reads as zeros. A file that is open for appending cannot, and is shortened if the part ends with a record.
+//!   part reads as zeros.
+//! - A file that is open for appending cannot get its length first. A kill cuts a write only between two pages of the file,
+//!   so no record ends there: see [`padded`]. If the disk is full, the command still runs, and shortens the file.
 
 use std::fs::File;
 use std::io::{self, Seek as _, Write};
 
 use crate::os::{self, PIPE_BYTES_MAX};
+
+/// Every size of a memory page is a multiple of this one.
+const PAGE_BYTES: u64 = 4_096;
 
 /// The output of an export.
 pub(super) struct Stream<W> {
@@ -102,8 +107,9 @@ impl Direct {
     }
 
     fn append(&mut self, piece: &[u8]) -> io::Result<()> {
+        let piece = padded(piece, self.file.metadata()?.len());
         // A file takes only a part if it has no room. A second call could get a signal before the repair.
-        let count = self.file.write(piece)?;
+        let count = self.file.write(&piece)?;
         let (written, rest) = piece.split_at(count);
         if rest.is_empty() {
             return Ok(());
@@ -116,6 +122,24 @@ impl Direct {
         }
         Err(io::ErrorKind::StorageFull.into())
     }
+}
+
+/// Returns the bytes to write at this offset of a file. A record that would end with a page, with or without its line end,
+/// gets one or two spaces before its closing brace. No piece ends between that brace and the line end.
+fn padded(piece: &[u8], offset: u64) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(piece.len());
+    for line in piece.split_inclusive(|byte| *byte == b'\n') {
+        let Some(open) = line.strip_suffix(b"}\n") else {
+            bytes.extend_from_slice(line);
+            continue;
+        };
+        bytes.extend_from_slice(open);
+        while (1..=2).any(|more: u64| (offset + bytes.len() as u64 + more).is_multiple_of(PAGE_BYTES)) {
+            bytes.push(b' ');
+        }
+        bytes.extend_from_slice(b"}\n");
+    }
+    bytes
 }
 
 fn is_unsupported(error: &io::Error) -> bool {
@@ -178,6 +202,32 @@ mod tests {
             for piece in pieces.0.iter().rev().skip(1) {
                 assert!(!piece.ends_with(b"}") && !piece.ends_with(b"\n"), "{size}");
             }
+        }
+    }
+
+    #[test]
+    fn no_page_of_an_appended_file_ends_with_a_record() {
+        let page = usize::try_from(PAGE_BYTES).unwrap();
+        // Without spaces, a line of 64 bytes would end each page of the first two files, with and without its line end.
+        for earlier in [0, 1, 2, 700] {
+            let mut file = tempfile::NamedTempFile::new().unwrap();
+            file.write_all(&vec![b'\n'; earlier]).unwrap();
+            let output = Direct {
+                file: File::options().append(true).open(file.path()).unwrap(),
+                kind: Kind::AppendedFile,
+            };
+            let mut stream = Stream::new(output);
+            (0..1_000).for_each(|_| stream.add(&record(63)).unwrap());
+            stream.finish().unwrap();
+            let mut bytes = std::fs::read(file.path()).unwrap();
+            for page in bytes.chunks_exact(page) {
+                assert!(!page.ends_with(b"}") && !page.ends_with(b"\n"), "{earlier}");
+            }
+            bytes.retain(|byte| *byte != b' ');
+            assert_eq!(
+                &bytes[earlier..],
+                format!("{}\n", record(63)).repeat(1_000).as_bytes()
+            );
         }
     }
 
