@@ -34,7 +34,7 @@ pub(crate) enum TenantCommand {
     Usage(NamedTenantArgs),
     /// Print the usage of all tenants at one revision, one line each, for example for billing.
     Export {
-        /// The format of the lines.
+        /// The format of the lines. With --output json, they are always JSON.
         #[arg(long, value_enum, default_value_t)]
         format: ExportFormat,
         #[command(flatten)]

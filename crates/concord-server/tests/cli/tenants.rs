@@ -106,6 +106,8 @@ async fn a_tenant_is_made_used_and_removed_on_the_command_line() {
     assert!(csv.lines().nth(1).unwrap().contains(",acme,acme,4,"), "{csv}");
     let line: Value = serde_json::from_str(&site.as_root(&["tenant", "export"])).unwrap();
     assert_eq!(line["keys"], 4);
+    let line = site.as_root(&["tenant", "export", "--format", "csv", "--output", "json"]);
+    assert_eq!(line.parse::<Value>().unwrap()["keys"], 4);
 
     site.as_root(&["tenant", "delete", "acme", "--delete-keys"]);
     site.is_refused(&["get", "acme:1"], 6, "forbidden");

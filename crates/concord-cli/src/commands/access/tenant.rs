@@ -69,9 +69,11 @@ pub(crate) async fn run(
         TenantCommand::Export { format, .. } => {
             let export = |name| Request::get("/api/v1/usage").query("format", Some(name));
             match format {
-                ExportFormat::Jsonl => out.json_lines(&client.send(&export("jsonl")).await?.body),
                 // No name has control characters.
-                ExportFormat::Csv => out.bytes(&client.send(&export("csv")).await?.body),
+                ExportFormat::Csv if !out.is_json() => out.bytes(&client.send(&export("csv")).await?.body),
+                ExportFormat::Csv | ExportFormat::Jsonl => {
+                    out.json_lines(&client.send(&export("jsonl")).await?.body)
+                }
             }
         }
     }
