@@ -171,6 +171,13 @@ async fn missing_rights_do_not_look_like_missing_data() {
     );
     assert_eq!(notes(&["diff", "now", "--prefix", "shop/", "--partial"]), "");
     assert_eq!(notes(&["export", "shop/pub/"]), "");
+    for command in [&["export"][..], &["diff", "now"]] {
+        site.is_refused(
+            &[command, &["--prefix", "mail/"]].concat(),
+            6,
+            "may read no key with the prefix `mail/`: check the prefix, or use another token\n",
+        );
+    }
     site.is_refused(&["watch", "shop/secret/"], 6, "forbidden");
 
     site.as_root(&["acl", "set", "r", "other/*", "--permissions", "read"]);

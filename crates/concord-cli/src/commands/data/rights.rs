@@ -51,14 +51,23 @@ pub(super) async fn readable(db: &Concord, given: &str, accepts_part: bool) -> R
         return Ok(given.to_owned());
     }
     let scope = Scope::of(db, given).await?;
-    if !scope.is_whole {
-        let message = format!(
+    if scope.is_whole {
+        return Ok(scope.prefix);
+    }
+    // A node refuses a scan if the token may read no key of its range. `--partial` does not help then.
+    let message = match db.scan().prefix(given).keys_only().limit(1).await {
+        Ok(_) => format!(
             "{}: use a narrower prefix or another token, or leave out the hidden keys with --partial",
             scope.gap()
-        );
-        return Err(CliError::request("forbidden", message));
-    }
-    Ok(scope.prefix)
+        ),
+        Err(error) if error.kind() != ErrorKind::Forbidden => return Err(error.into()),
+        Err(_) if given.is_empty() => "the token may read no key: use another token".to_owned(),
+        Err(_) => format!(
+            "the token may read no key with the prefix `{}`: check the prefix, or use another token",
+            shown(given)
+        ),
+    };
+    Err(CliError::request("forbidden", message))
 }
 
 /// Returns the prefix under which `--prune` deletes. It is that of an export, so that no key is deleted for being outside of it.
