@@ -96,7 +96,12 @@ async fn a_range_of_revisions_is_reverted_from_memory_and_from_the_archive() {
     fails(node, &words("revert 5..99 --yes"), 4, "future_revision");
     fails(node, &words("revert 5.. --yes"), 2, "FIRST..LAST");
     fails(node, &words("revert 5..8 --yes"), 5, "such as `a/2`");
-    fails(node, &words("revert 5..8 --yes --batches"), 5, "`partial`");
+    fails(
+        node,
+        &words("revert 5..8 --yes --batches"),
+        5,
+        "a part with --partial",
+    );
     assert_eq!(all(node, "revert 5..8 --yes --partial; get b"), "good");
     for command in [
         "export",

@@ -121,3 +121,34 @@ async fn a_history_says_where_compaction_has_ended_it() {
     assert!(hint("kept").contains("before revision 7 are no longer kept"));
     assert!(hint("app/prod/db").contains("begins at revision 7"));
 }
+
+#[tokio::test]
+async fn a_revert_in_batches_is_refused_before_its_first_batch() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    // Three such values do not fit into one revision of an undo.
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "x".repeat(11 << 20)).unwrap();
+    let path = file.path().display();
+    for key in ["a/1", "a/2", "a/3"] {
+        ok(
+            node,
+            &words(&format!("put {key} --file {path} --compress false --timeout 60s")),
+        );
+    }
+    ok(node, &words("put a/last old"));
+    ok(node, &words("query --prefix a/ --delete"));
+    ok(node, &words("put a/last repaired"));
+
+    let revert = "revert 6 --yes --batches --timeout 60s";
+    fails(node, &words(revert), 5, "a part with --partial");
+    assert_eq!(ok(node, &words("scan --keys-only")), "a/last\n");
+
+    let done = ok(node, &words(&format!("{revert} --partial")));
+    assert!(
+        done.contains("revision 8: ") && done.contains("revision 9: "),
+        "{done}"
+    );
+    assert_eq!(ok(node, &words("scan --keys-only")), "a/1\na/2\na/3\na/last\n");
+    assert_eq!(ok(node, &words("get a/last")), "repaired\n");
+}

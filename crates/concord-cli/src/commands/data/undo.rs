@@ -97,7 +97,7 @@ async fn run(out: &mut Out, undo: Undo<'_>, args: &UndoArgs) -> Result<(), CliEr
             batches(out, undo, stage).await
         }
         Err(error) if error.kind() == ErrorKind::BatchTooLarge => Err(stopped(error, "use --batches")),
-        done => print(out, &done?, stage),
+        done => print(out, &done.map_err(with_option)?, stage),
     }
 }
 
@@ -123,9 +123,18 @@ async fn batches(out: &mut Out, undo: Undo<'_>, stage: Stage) -> Result<(), CliE
     }
 }
 
+/// Names the option as the command line has it, in the refusal of a revert that would undo only a part.
+fn with_option(error: concord_kv::Error) -> concord_kv::Error {
+    let Some(start) = error.message().strip_suffix("the option `partial`") else {
+        return error;
+    };
+    let message = format!("{start}--partial");
+    error.with_message(message)
+}
+
 fn stopped(error: concord_kv::Error, hint: &str) -> CliError {
     CliError::Stopped {
-        error: Box::new(error.into()),
+        error: Box::new(with_option(error).into()),
         hint: hint.to_owned(),
     }
 }
