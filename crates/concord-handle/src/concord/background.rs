@@ -129,7 +129,8 @@ impl Concord {
     }
 
     /// Returns the id of the cluster, if this handle knows it yet.
-    pub(crate) fn known_cluster_id(&self) -> Option<u128> {
+    #[doc(hidden)]
+    pub fn known_cluster_id(&self) -> Option<u128> {
         by_backend! { self.answering(),
             local => local.service().node().cluster_id(),
             remote => remote.calls.cluster_id(),

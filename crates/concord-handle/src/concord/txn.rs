@@ -32,7 +32,8 @@ use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadPlan;
 use concord_core::record::{Record, StoredRecord};
 use concord_core::reply::{Reply, RequestPart, TouchOutcome};
-use concord_core::txn::extension::IndexRules;
+use concord_core::request::Request;
+use concord_core::txn::extension::{Extension, IndexRules};
 use concord_core::txn::{Compare, Keys, Operation, OperationResult, Operator, Test, Txn, TxnOutcome};
 use concord_core::view::IndexRequest;
 use concord_query::IndexCursor;
@@ -72,6 +73,23 @@ impl Concord {
             failure: txn.failure.into_iter().map(step).collect(),
             fence: None,
         })
+    }
+
+    /// Runs a transaction with the limits of a closure's commit. It succeeds only if each range has its number of keys.
+    #[doc(hidden)]
+    pub async fn transact_with_counts(
+        &self,
+        txn: Transaction,
+        counts: Vec<(KeyRange, u64)>,
+    ) -> Result<Transacted, Error> {
+        let mut request = Request::from(Command::Txn(txn.into_txn()?));
+        if !counts.is_empty() {
+            let extension = Extension::new(Revision::EMPTY, Vec::new(), counts, Vec::new());
+            request.extension = Some(Box::new(extension));
+        }
+        request.admit_long_lists();
+        let reply = self.send(request, self.request_timeout()).await?;
+        Transaction::answer(reply).ok_or_else(unexpected_reply)
     }
 
     /// Reads one page of a lookup for a closure: the records with these keys, and the rules of the index.
