@@ -18,6 +18,7 @@ mod exports;
 mod expressions;
 #[cfg(target_os = "linux")]
 mod huge_pages;
+mod import_plans;
 mod imports;
 mod jobs;
 mod leases;

@@ -11,6 +11,7 @@ pub(super) const TESTS: &[&str] = &[
     "cli::encryption::",
     "cli::exports::",
     "cli::expressions::",
+    "cli::import_plans::",
     "cli::imports::",
     "cli::jobs::",
     "cli::leases::",

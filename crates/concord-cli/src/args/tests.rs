@@ -106,6 +106,7 @@ const FORMS: &[&str] = &[
     "concord cluster compact 100",
     "concord export a: --revision 7 --with-leases --partial",
     "concord import f --to-prefix web --prune --open-prefix",
+    "concord import f --to-prefix web/ --confirm 0123456789abcdef0123456789abcdef",
     "concord diff f --format env-shell --keep-variables --partial",
     "concord put-many - --format csv --trim",
     "concord audit export --this-node",
@@ -134,6 +135,7 @@ fn an_import_ignores_no_option() {
         "--dry-run",
         "--etcd-snapshot s.db --if-absent",
         "--etcd-snapshot s.db --prune",
+        "--etcd-snapshot s.db --confirm 0123456789abcdef0123456789abcdef",
         "--etcd-snapshot s.db --trim",
         "--etcd-snapshot s.db --to-prefix a",
     ] {

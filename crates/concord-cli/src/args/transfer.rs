@@ -94,8 +94,8 @@ pub(crate) struct ImportArgs {
     /// Write only keys that do not exist.
     #[arg(long, conflicts_with = "etcd_snapshot")]
     pub(crate) if_absent: bool,
-    /// At the end, delete the keys under the prefix that the file does not have. Keys with a lease stay. An input that
-    /// is empty or incomplete is rejected.
+    /// Also delete the keys under the prefix that the file does not have. Keys with a lease stay. An input that is empty
+    /// or incomplete is rejected. Changes of up to 1,000 keys and 4 MiB are one revision.
     #[arg(long, conflicts_with_all = ["etcd_snapshot", "from_line"])]
     pub(crate) prune: bool,
     /// With --prune and without a prefix: confirm that it applies to every key.
@@ -116,9 +116,22 @@ pub(crate) struct ImportArgs {
     /// Fail, and write nothing, if the keys of the snapshot would get new revisions. Kubernetes needs this.
     #[arg(long, requires = "etcd_snapshot", conflicts_with_all = ["file", "prefix", "skip_invalid", "dry_run"])]
     pub(crate) keep_revisions: bool,
-    /// Write nothing. List the keys that would be created, changed and deleted; of a snapshot, count keys and leases.
+    /// Write nothing. List the keys that would be created, changed and deleted, and show a plan for --confirm; of a
+    /// snapshot, count keys and leases.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Make exactly the writes of the dry run that showed this plan, as one revision. Otherwise exit with 5.
+    #[arg(long, value_name = "PLAN", value_parser = plan, conflicts_with = "etcd_snapshot")]
+    pub(crate) confirm: Option<u128>,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
+}
+
+fn plan(text: &str) -> Result<u128, &'static str> {
+    match u128::from_str_radix(text, 16) {
+        Ok(plan) if text.len() == 32 => Ok(plan),
+        Ok(_) | Err(_) => {
+            Err("a plan has 32 hexadecimal digits: copy it from the last line of `import --dry-run`")
+        }
+    }
 }

@@ -119,10 +119,10 @@ async fn an_import_does_what_its_dry_run_lists() {
 
     let plan = import("--prefix a/ --prune --dry-run");
     assert!(plan.contains("change a/k7\ncreate a/k70\n") && plan.contains("delete a/surplus0\n"));
-    assert!(plan.ends_with("would create 298, change 1 and delete 300 keys; 1 stays as it is\n"));
+    assert!(plan.contains("would create 298, change 1 and delete 300 keys; 1 stays as it is\n"));
     assert!(
         import("--if-absent --dry-run")
-            .ends_with("create 298, change 0 and delete 0 keys; 2 stay as they are\n")
+            .contains("create 298, change 0 and delete 0 keys; 2 stay as they are\n")
     );
     fails(node, &["import", &path, "--prune"], 2, "--all");
     fails(node, &["import", &path, "--prune", "--prefix", ""], 2, "--all");

@@ -43,7 +43,11 @@ async fn an_incomplete_input_deletes_and_empties_nothing() {
             );
         }
     }
-    assert_eq!(import(node, "--prefix a/ --prune", &whole), (true, String::new()));
+    let nothing = "changed 0 keys; the store had 3 records already\n";
+    assert_eq!(
+        import(node, "--prefix a/ --prune", &whole),
+        (true, nothing.to_owned())
+    );
 
     // More records than one batch has.
     let mut records = vec![json!({ "key": "YS8x" }); 600];

@@ -10,6 +10,7 @@
 mod sort;
 
 use std::cmp::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use concord_api::ValueBody;
@@ -33,10 +34,16 @@ pub(super) struct Entry {
     /// Whether it has a TTL of its own. The remaining time changes by itself, so it is not compared.
     pub(super) expires: bool,
     pub(super) lease: Option<u64>,
+    /// The revision of the last write to the key in the cluster, or 0. Only an import needs this field and the next two.
+    pub(super) revision: u64,
+    /// The TTL of a record of a file, when it was read.
+    pub(super) ttl: Option<Duration>,
+    /// The `expires_at` of a record of a file.
+    pub(super) expires_at_ms: Option<u64>,
 }
 
 wire_structs! {
-    Entry { key, value, expires, lease }
+    Entry { key, value, expires, lease, revision, ttl, expires_at_ms }
 }
 
 /// Records in the order of their keys.
@@ -62,6 +69,9 @@ impl From<PutRecord> for Entry {
             value: record.value,
             expires: record.ttl.is_some(),
             lease: record.lease.map(LeaseId::get),
+            revision: 0,
+            ttl: record.ttl,
+            expires_at_ms: None,
         }
     }
 }
@@ -73,6 +83,9 @@ pub(super) fn of_scan(scan: Scan<'_>, selection: Selection) -> Entries<'_> {
         expires: record.expires_at.is_some() && record.lease.is_none(),
         lease: record.lease.map(LeaseId::get),
         value: record.value,
+        revision: record.mod_revision.get(),
+        ttl: None,
+        expires_at_ms: None,
     };
     scan.records().map_ok(entry).err_into().boxed_local()
 }

@@ -190,6 +190,11 @@ impl Lines {
         }
     }
 
+    /// Returns the `expires_at` of a record.
+    pub(crate) fn expires_at_ms(&self, item: usize) -> Option<u64> {
+        self.deadlines.get(item)?.map(Deadline::millis)
+    }
+
     pub(crate) fn note_expired(&self) {
         if self.expired > 0 {
             crate::output::note(&format!(

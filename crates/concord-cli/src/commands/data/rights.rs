@@ -79,6 +79,12 @@ pub(super) async fn prunable(db: &Concord, given: &str) -> Result<String, Error>
     Ok(scope.prefix)
 }
 
+/// Returns the prefix of an export if the token may read all of its keys, as a compare of that range needs.
+pub(super) async fn comparable(db: &Concord, given: &str) -> Result<Option<String>, Error> {
+    let scope = Scope::of(db, given).await?;
+    Ok(scope.is_whole.then_some(scope.prefix))
+}
+
 /// All released servers refuse such a watch to a token that lacks a part of the prefix.
 async fn may_watch_all(db: &Concord, prefix: &str) -> Result<bool, Error> {
     match db.watch().prefix(prefix).whole().await {

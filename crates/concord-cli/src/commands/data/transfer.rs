@@ -2,15 +2,18 @@
 //!
 //! An export reads one revision, page by page. An import writes batches. Each batch is written completely or
 //! not at all. If a batch fails, the earlier ones remain, so a file is checked before the first one.
+//! With `--prune` or `--confirm`, an import reads its whole input first, and is one revision if it fits: see `apply`.
 //!
 //! The records of an import are items of the HTTP route for
 //! bulk writes, which reads and checks them.
 
+mod apply;
 mod checks;
 mod etcd;
 mod export;
+mod hash;
 mod plan;
-mod prune;
+mod preview;
 mod revisions;
 mod unchanged;
 
@@ -23,13 +26,12 @@ use concord_kv::txn::{StepResult, Transaction, key};
 use serde_json::json;
 
 pub(crate) use self::export::export;
-use self::prune::Prune;
 use crate::args::ImportArgs;
 use crate::commands::data::bulk::BULK;
 use crate::commands::data::lines::{Lines, Records, Selection, operations};
 use crate::commands::options::{Given as _, once};
 use crate::error::CliError;
-use crate::output::note_on_terminal;
+use crate::output::Out;
 use crate::output::progress::Progress;
 use crate::session::Session;
 use concord_remote::http::{ClientError, Request};
@@ -46,51 +48,16 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     let selection = Selection::new(args.prefix.as_deref(), args.to_prefix.as_deref());
     checks::check_target(&selection.to, args)?;
     if args.dry_run {
-        return plan::show(session, path, selection, args).await;
+        return preview::show(session, path, selection, args).await;
+    }
+    if args.prune || args.confirm.is_some() {
+        let done = apply::apply(session, path, selection, args).await?;
+        return report(&mut session.out, done, args);
     }
     let checked = checks::look_ahead(session, path, selection.clone(), args).await;
     checked.map_err(|error| stopped(error, "wrote 0 records".to_owned()))?;
-    let mut prune = match args.prune {
-        true => Some(Prune::begin(&session.db, &selection.to).await?),
-        false => None,
-    };
-    let done = write_all(
-        session,
-        path,
-        checks::lines(selection, args),
-        args,
-        prune.as_mut(),
-    )
-    .await?;
-    let Done {
-        written,
-        existing,
-        unchanged,
-    } = done;
-    if unchanged > 0 {
-        let records = counted(unchanged, "record");
-        note_on_terminal(&format!(
-            "no new revision for {records} that the store had already"
-        ));
-    }
-    let mut line = format!("wrote {}", counted(written, "record"));
-    if args.if_absent {
-        line += &format!(
-            ", skipped {existing} that {}",
-            if existing == 1 { "exists" } else { "exist" }
-        );
-    }
-    let deleted = match prune {
-        Some(prune) => prune.finish(session, &line).await?,
-        None => 0,
-    };
-    if args.prune {
-        line += &format!(", deleted {}", counted(deleted, "key"));
-    }
-    session.out.answer(
-        &json!({ "written": written, "skipped": existing, "deleted": deleted }),
-        line,
-    )
+    let done = write_all(session, path, checks::lines(selection, args), args).await?;
+    report(&mut session.out, done, args)
 }
 
 /// The numbers of records so far.
@@ -101,6 +68,50 @@ struct Done {
     existing: usize,
     /// Those of the written ones that the store had already.
     unchanged: usize,
+    /// The keys that `--prune` has deleted.
+    deleted: usize,
+    /// The revision of an import that was one transaction.
+    revision: Option<u64>,
+}
+
+fn report(out: &mut Out, done: Done, args: &ImportArgs) -> Result<(), CliError> {
+    let Done {
+        written,
+        existing,
+        unchanged,
+        deleted,
+        revision,
+    } = done;
+    let changed_keys = written - unchanged + deleted;
+    if out.is_json() {
+        return out.json(&json!({
+            "written": written,
+            "skipped": existing,
+            "deleted": deleted,
+            "changed_keys": changed_keys,
+            "revision": revision,
+        }));
+    }
+    let mut line = format!("wrote {}", counted(written, "record"));
+    if args.if_absent {
+        line += &format!(
+            ", skipped {existing} that {}",
+            if existing == 1 { "exists" } else { "exist" }
+        );
+    }
+    if args.prune {
+        line += &format!(", deleted {}", counted(deleted, "key"));
+    }
+    out.line(line)?;
+    // Scripts parse the line above, so this one goes to standard error.
+    let mut line = format!("changed {}", counted(changed_keys, "key"));
+    if let Some(revision) = revision {
+        line += &format!(" at revision {revision}");
+    }
+    if unchanged > 0 {
+        line += &format!("; the store had {} already", counted(unchanged, "record"));
+    }
+    out.hint(&line)
 }
 
 async fn write_all(
@@ -108,12 +119,10 @@ async fn write_all(
     path: &Path,
     mut batch: Lines,
     args: &ImportArgs,
-    mut prune: Option<&mut Prune>,
 ) -> Result<Done, CliError> {
     let (mut records, total) = Records::open(path, &args.read, args.from_line)?;
     let mut progress = Progress::new("importing", total);
     let (mut sender, mut done) = (Sender::new(), Done::default());
-    let at = |error, written, line| interrupted(error, written, line, args);
     loop {
         let reading = async {
             let is_end = !batch.read(&mut records)?;
@@ -124,7 +133,7 @@ async fn write_all(
         };
         let (is_end, may_write) = reading.await.map_err(|error| match done.written {
             0 => stopped(error, "wrote 0 records".to_owned()),
-            written => at(error, written, batch.first().unwrap_or(records.start())),
+            written => interrupted(error, written, batch.first().unwrap_or(records.start())),
         })?;
         while may_write && (sender.is_full(batch.count(), batch.bytes()) || (is_end && batch.count() > 0)) {
             let first = batch.first().unwrap_or(records.start());
@@ -133,18 +142,11 @@ async fn write_all(
                 true => send_absent(session, &batch).await,
                 false => send_changed(session, &mut sender, &batch).await,
             };
-            let sent = sent.map_err(|error| at(error, done.written, first))?;
+            let sent = sent.map_err(|error| interrupted(error, done.written, first))?;
             let count = sent.written + sent.existing;
             done.written += sent.written;
             done.existing += sent.existing;
             done.unchanged += sent.unchanged;
-            if let Some(prune) = &mut prune {
-                let kept = batch
-                    .parsed()
-                    .take(count)
-                    .try_for_each(|record| prune.keep(record?.key));
-                kept.map_err(|error| at(error, done.written, first))?;
-            }
             batch.remove(count);
             progress.show(records.bytes_read());
         }
@@ -157,16 +159,21 @@ async fn write_all(
 }
 
 /// Adds to an error what is already written, and how to continue.
-fn interrupted(error: CliError, written: usize, line: usize, args: &ImportArgs) -> CliError {
+fn interrupted(error: CliError, written: usize, line: usize) -> CliError {
     let written = counted(written, "record");
-    let mut hint = match args.prune {
-        true => format!("wrote {written} and deleted none; run the whole import again"),
-        false => format!("wrote {written}; continue with --from-line {line}"),
-    };
-    if error.code() == "lease_not_found" {
-        hint += ", and add --skip-leased to leave out the records that have a lease";
-    }
+    let hint = format!(
+        "wrote {written}; continue with --from-line {line}{}",
+        lease_advice(&error)
+    );
     stopped(error, hint)
+}
+
+/// Returns the end of a hint, which is empty unless a lease is missing.
+fn lease_advice(error: &CliError) -> &'static str {
+    match error.code() {
+        "lease_not_found" => ", and add --skip-leased to leave out the records that have a lease",
+        _ => "",
+    }
 }
 
 /// Writes those of the first records whose keys do not exist, in one transaction.
@@ -195,7 +202,7 @@ async fn send_absent(session: &Session, batch: &Lines) -> Result<Done, CliError>
     Ok(Done {
         written,
         existing,
-        unchanged: 0,
+        ..Done::default()
     })
 }
 
@@ -211,8 +218,8 @@ async fn send_changed(session: &Session, sender: &mut Sender, batch: &Lines) -> 
     match sender.send(session, batch.records(), is_sent).await {
         Ok(written) => Ok(Done {
             written,
-            existing: 0,
             unchanged: written - (0..written).filter(is_sent).count(),
+            ..Done::default()
         }),
         Err(error) => {
             let item_of = |sent| (0..batch.count()).filter(is_sent).nth(sent);

@@ -1,4 +1,4 @@
-//! Sorts any number of records by key. Of several with the same key the last one counts, as in an import.
+//! Sorts any number of records by key. Of several with the same key the last one counts, as in an import, or on request the first.
 //!
 //! Records are sorted in memory up to a size. Each further run of that size goes to a temporary file without a name.
 
@@ -30,15 +30,26 @@ pub(in crate::commands::data) struct Sorter {
     runs: Vec<Run>,
     /// The lowest and the highest key.
     bounds: Option<(Bytes, Bytes)>,
+    keeps_first: bool,
 }
 
 impl Sorter {
+    /// Returns a sorter in which the first record of a key counts.
+    pub(in crate::commands::data) fn keeping_first() -> Self {
+        Self {
+            keeps_first: true,
+            ..Self::default()
+        }
+    }
+
     pub(in crate::commands::data) fn add(&mut self, entry: Entry) -> Result<(), CliError> {
         let key = || entry.key.clone();
         let (first, last) = self.bounds.take().unwrap_or_else(|| (key(), key()));
         self.bounds = Some((first.min(key()), last.max(key())));
         self.bytes += ENTRY_BYTES + entry.key.len() + entry.value.bytes().len();
-        self.newest.insert(key(), entry);
+        if !self.keeps_first || !self.newest.contains_key(&entry.key) {
+            self.newest.insert(key(), entry);
+        }
         if self.bytes >= RUN_BYTES {
             self.end_run().map_err(failed)?;
         }
@@ -89,6 +100,9 @@ impl Sorter {
     pub(in crate::commands::data) fn sorted(mut self) -> Entries<'static> {
         let newest = std::mem::take(&mut self.newest);
         self.push(Box::new(newest.into_values().map(Ok)));
+        if self.keeps_first {
+            self.runs.reverse();
+        }
         // An error has no key, so it comes first.
         let key_of = |head: &io::Result<Entry>| head.as_ref().ok().map(|entry| entry.key.clone());
         let next = move || {
@@ -121,15 +135,29 @@ mod tests {
 
     #[test]
     fn runs_in_files_are_merged_and_the_last_record_of_a_key_counts() {
-        let (mut sorter, mut model) = (Sorter::default(), BTreeMap::new());
+        assert_sorts(Sorter::default());
+    }
+
+    #[test]
+    fn the_first_record_of_a_key_counts_on_request() {
+        assert_sorts(Sorter::keeping_first());
+    }
+
+    fn assert_sorts(mut sorter: Sorter) {
+        let mut model = BTreeMap::<Bytes, Entry>::new();
         for step in 0..200_u64 {
             let entry = Entry {
                 key: format!("k{}", step * step % 61).into(),
                 value: Value::text(step.to_string()),
                 expires: step % 2 == 0,
                 lease: (step % 3 == 0).then_some(step),
+                revision: step,
+                ttl: None,
+                expires_at_ms: None,
             };
-            model.insert(entry.key.clone(), entry.clone());
+            if !sorter.keeps_first || !model.contains_key(&entry.key) {
+                model.insert(entry.key.clone(), entry.clone());
+            }
             sorter.add(entry).unwrap();
             if step % 23 == 0 {
                 sorter.end_run().unwrap();

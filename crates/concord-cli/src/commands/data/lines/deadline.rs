@@ -32,6 +32,11 @@ impl Deadline {
         })
     }
 
+    /// Returns milliseconds since 1970.
+    pub(super) fn millis(self) -> u64 {
+        u64::try_from(self.0.as_millisecond()).unwrap_or_default()
+    }
+
     pub(super) fn has_passed(self) -> bool {
         self.0 <= Timestamp::now()
     }

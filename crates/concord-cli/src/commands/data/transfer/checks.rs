@@ -8,11 +8,13 @@ use concord_http::json::PutRecord;
 use concord_kv::{Error, Key};
 
 use crate::args::ImportArgs;
+use crate::commands::data::compare::{Entry, Sorter};
 use crate::commands::data::key::check_size;
 use crate::commands::data::lines::{Lines, Records, Selection};
 use crate::error::CliError;
 use crate::input::{self, is_standard};
 use crate::os;
+use crate::output::progress::Progress;
 use crate::session::Session;
 
 /// Returns an empty batch that takes the records which the arguments select.
@@ -40,7 +42,7 @@ pub(super) fn check_target(prefix: &str, args: &ImportArgs) -> Result<(), CliErr
     Ok(())
 }
 
-pub(super) fn check_key(record: &PutRecord) -> Result<(), Error> {
+fn check_key(record: &PutRecord) -> Result<(), Error> {
     Key::copy_of(&record.key).map(|_| ()).map_err(Error::from)
 }
 
@@ -72,10 +74,47 @@ pub(super) async fn look_ahead(
         batch.remove(batch.count());
     }
     file.seek(SeekFrom::Start(start)).map_err(failed)?;
-    if args.prune {
-        check_whole(session, records.gap(), args)?;
-    }
     may_write(session, &mut batch, args).await.map(|_| ())
+}
+
+/// Reads and checks the whole input, for an import that compares it with the store before it writes.
+pub(super) async fn read_all(
+    session: &mut Session,
+    path: &Path,
+    selection: Selection,
+    args: &ImportArgs,
+) -> Result<Sorter, CliError> {
+    let (mut records, total) = Records::open(path, &args.read, args.from_line)?;
+    let mut progress = Progress::new("reading", total);
+    let mut batch = lines(selection, args);
+    let mut sorter = match args.if_absent {
+        true => Sorter::keeping_first(),
+        false => Sorter::default(),
+    };
+    while batch.read(&mut records)? {
+        for (item, record) in batch.parsed().enumerate() {
+            let record = record?;
+            check_key(&record).map_err(|error| batch.about(item, error))?;
+            sorter.add(Entry {
+                expires_at_ms: batch.expires_at_ms(item),
+                ..Entry::from(record)
+            })?;
+        }
+        batch.remove(batch.count());
+        may_write(session, &mut batch, args).await?;
+        progress.show(records.bytes_read());
+    }
+    progress.end();
+    check_whole(session, records.gap(), args)?;
+    may_write(session, &mut batch, args).await?;
+    note_left_out(session, &batch)?;
+    // An export that is refused, or killed at its start, leaves an input without records.
+    if args.prune && sorter.bounds().is_none() {
+        let message = "the input has no record to write, so --prune would delete all keys under the prefix: use \
+                       `concord delete --prefix` for that";
+        return Err(CliError::request("invalid_request", message));
+    }
+    Ok(sorter)
 }
 
 /// Rejects an input with a gap for `--prune`, and otherwise warns of it.

@@ -1,0 +1,175 @@
+//! `concord import` with `--prune` or `--confirm`: plans at one revision, and writes the plan as one transaction.
+//!
+//! ```text
+//!   input ──▶ plan ──▶ is it the confirmed one? ──▶ transaction with `Conditions` ──▶ done
+//!              ▲  └──▶ too large: `batches`                 │
+//!              └─────────── a key has changed ──────────────┘
+//! ```
+//!
+//! After a conflict, `--confirm` goes on only if the new plan is the same, as when a key with a lease has come or gone.
+
+mod batches;
+mod conditions;
+mod steps;
+
+use std::path::Path;
+
+use bytes::Bytes;
+use concord_core::key::KeyRange;
+use concord_core::plural::counted;
+use concord_kv::{Concord, Value};
+use futures::TryStreamExt as _;
+
+use self::conditions::Conditions;
+use super::plan::{Action, Counts, Planner};
+use super::{Done, checks, stopped};
+use crate::args::ImportArgs;
+use crate::commands::data::compare::{Entry, Sorter};
+use crate::commands::data::lines::Selection;
+use crate::commands::data::rights;
+use crate::error::CliError;
+use crate::session::Session;
+
+/// How often an import plans. It needs no pause, because a conflict means that another client has made progress.
+const ATTEMPTS_MAX: usize = 20;
+
+/// The writes of a plan. Each entry has the revision of its key in the store.
+#[derive(Default)]
+struct Writes {
+    puts: Sorter,
+    deletes: Sorter,
+}
+
+pub(super) async fn apply(
+    session: &mut Session,
+    path: &Path,
+    selection: Selection,
+    args: &ImportArgs,
+) -> Result<Done, CliError> {
+    let planner = Planner::new(&session.db, &selection.to, args).await?;
+    let records = checks::read_all(session, path, selection, args).await;
+    let records = records.map_err(|error| stopped(error, "wrote 0 records".to_owned()))?;
+    let (counts, done) = write(&session.db, &planner, records, args).await?;
+    let kept = counts.spared + counts.deleted - done.deleted;
+    if args.prune && kept > 0 {
+        session.out.hint(&format!(
+            "kept {}: a key stays if it has a lease, was written during the import, or is too long",
+            counted(kept, "key")
+        ))?;
+    }
+    Ok(done)
+}
+
+/// Returns what the last attempt has planned, and what it has done.
+async fn write(
+    db: &Concord,
+    planner: &Planner<'_>,
+    mut records: Sorter,
+    args: &ImportArgs,
+) -> Result<(Counts, Done), CliError> {
+    let range = compared_range(db, planner, &records, args).await?;
+    let mut confirmed = None;
+    for _ in 0..ATTEMPTS_MAX {
+        let mut conditions = Conditions::new(range.clone(), planner.prefix.is_some(), args);
+        let mut writes = Writes::default();
+        // A pipe can be read only once, so each attempt keeps the input for the next one.
+        let input = std::mem::take(&mut records);
+        let planning = planner.plan(db, input, |action, entry| {
+            conditions.add(action, &entry);
+            keep(action, entry, &mut records, &mut writes)
+        });
+        let plan = planning.await?;
+        if let Some(id) = args.confirm {
+            match confirmed.replace(plan.hash) {
+                None => plan.check_is(id)?,
+                Some(hash) if hash == plan.hash => {}
+                Some(_) => return Err(plan.refusal()),
+            }
+        }
+        let counts = plan.counts;
+        if !counts.is_one_revision() {
+            return Ok((counts, batches::write(db, writes, &counts, args).await?));
+        }
+        if let Some(done) = commit(db, conditions, writes, &counts).await? {
+            return Ok((counts, done));
+        }
+    }
+    let message = format!(
+        "other clients have changed the keys during each of {ATTEMPTS_MAX} attempts, and nothing was written: run the \
+         command again, or use a narrower prefix"
+    );
+    Err(CliError::request("condition_failed", message))
+}
+
+/// Returns the range in which `--confirm` can notice every write.
+async fn compared_range(
+    db: &Concord,
+    planner: &Planner<'_>,
+    records: &Sorter,
+    args: &ImportArgs,
+) -> Result<Option<KeyRange>, CliError> {
+    if args.confirm.is_none() {
+        return Ok(None);
+    }
+    let given = planner.prefix.as_deref().unwrap_or_default();
+    let Some(readable) = rights::comparable(db, given).await? else {
+        return Ok(None);
+    };
+    let readable = KeyRange::prefix(readable);
+    let range = planner.range(records).map(|range| range.intersection(&readable));
+    Ok(range.filter(|range| !range.is_empty()))
+}
+
+/// Adds a key to the input of the next attempt, and to the writes of this one.
+fn keep(action: Action, entry: Entry, input: &mut Sorter, writes: &mut Writes) -> Result<(), CliError> {
+    match action {
+        Action::Create | Action::Change => {
+            input.add(entry.clone())?;
+            writes.puts.add(entry)
+        }
+        // A stored key and its value share their memory with their whole page.
+        Action::Delete => writes.deletes.add(Entry {
+            key: Bytes::copy_from_slice(&entry.key),
+            value: Value::text(""),
+            ..entry
+        }),
+        Action::Equal | Action::Skip => input.add(entry),
+        Action::Leave | Action::Spare | Action::Outside => Ok(()),
+    }
+}
+
+/// Sends the transaction. Returns `None` if a key has changed since the plan, and nothing was written.
+async fn commit(
+    db: &Concord,
+    conditions: Conditions<'_>,
+    writes: Writes,
+    counts: &Counts,
+) -> Result<Option<Done>, CliError> {
+    let mut done = Done {
+        written: counts.created + counts.changed + counts.equal,
+        existing: counts.skipped,
+        unchanged: counts.equal,
+        deleted: counts.deleted,
+        revision: None,
+    };
+    if counts.writes() == 0 {
+        return Ok(Some(done));
+    }
+    let puts: Vec<Entry> = writes.puts.sorted().try_collect().await?;
+    let deletes: Vec<Entry> = writes.deletes.sorted().try_collect().await?;
+    let (txn, key_counts) = conditions.into_transaction();
+    let all = puts
+        .iter()
+        .map(steps::put)
+        .chain(deletes.iter().map(steps::delete));
+    let txn = all.fold(txn, |txn, step| txn.then(step));
+    let outcome = db.transact_with_counts(txn, key_counts).await.map_err(|error| {
+        let hint = match error.may_have_written() {
+            true => "the import was applied completely or not at all: --dry-run shows what is left to do",
+            false => "nothing was written",
+        };
+        steps::failed(error, puts.iter().chain(&deletes), hint)
+    })?;
+    done.revision = Some(outcome.revision.get());
+    Ok(outcome.succeeded.then_some(done))
+}
