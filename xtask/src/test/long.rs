@@ -12,6 +12,7 @@ pub(super) const TESTS: &[&str] = &[
     "cli::encryption::",
     "cli::exports::",
     "cli::expressions::",
+    "cli::import_plans::",
     "cli::imports::",
     "cli::jobs::",
     "cli::leases::",

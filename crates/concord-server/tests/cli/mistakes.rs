@@ -43,7 +43,11 @@ async fn an_incomplete_input_deletes_and_empties_nothing() {
             );
         }
     }
-    assert_eq!(import(node, "--prefix a/ --prune", &whole), (true, String::new()));
+    let nothing = "changed 0 keys; the store had 3 records already\n";
+    assert_eq!(
+        import(node, "--prefix a/ --prune", &whole),
+        (true, nothing.to_owned())
+    );
 
     // More records than one batch has.
     let mut records = vec![json!({ "key": "YS8x" }); 600];
@@ -96,7 +100,12 @@ async fn a_range_of_revisions_is_reverted_from_memory_and_from_the_archive() {
     fails(node, &words("revert 5..99 --yes"), 4, "future_revision");
     fails(node, &words("revert 5.. --yes"), 2, "FIRST..LAST");
     fails(node, &words("revert 5..8 --yes"), 5, "such as `a/2`");
-    fails(node, &words("revert 5..8 --yes --batches"), 5, "`partial`");
+    fails(
+        node,
+        &words("revert 5..8 --yes --batches"),
+        5,
+        "a part with --partial",
+    );
     assert_eq!(all(node, "revert 5..8 --yes --partial; get b"), "good");
     for command in [
         "export",

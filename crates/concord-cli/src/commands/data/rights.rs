@@ -51,14 +51,23 @@ pub(super) async fn readable(db: &Concord, given: &str, accepts_part: bool) -> R
         return Ok(given.to_owned());
     }
     let scope = Scope::of(db, given).await?;
-    if !scope.is_whole {
-        let message = format!(
+    if scope.is_whole {
+        return Ok(scope.prefix);
+    }
+    // A node refuses a scan if the token may read no key of its range. `--partial` does not help then.
+    let message = match db.scan().prefix(given).keys_only().limit(1).await {
+        Ok(_) => format!(
             "{}: use a narrower prefix or another token, or leave out the hidden keys with --partial",
             scope.gap()
-        );
-        return Err(CliError::request("forbidden", message));
-    }
-    Ok(scope.prefix)
+        ),
+        Err(error) if error.kind() != ErrorKind::Forbidden => return Err(error.into()),
+        Err(_) if given.is_empty() => "the token may read no key: use another token".to_owned(),
+        Err(_) => format!(
+            "the token may read no key with the prefix `{}`: check the prefix, or use another token",
+            shown(given)
+        ),
+    };
+    Err(CliError::request("forbidden", message))
 }
 
 /// Fails unless the token may read all keys with a prefix.
@@ -78,6 +87,12 @@ pub(super) async fn prunable(db: &Concord, given: &str) -> Result<String, Error>
         note(&format!("{}: --prune does not delete hidden keys", scope.gap()));
     }
     Ok(scope.prefix)
+}
+
+/// Returns the prefix of an export if the token may read all of its keys, as a compare of that range needs.
+pub(super) async fn comparable(db: &Concord, given: &str) -> Result<Option<String>, Error> {
+    let scope = Scope::of(db, given).await?;
+    Ok(scope.is_whole.then_some(scope.prefix))
 }
 
 /// All released servers refuse such a watch to a token that lacks a part of the prefix.
