@@ -34,6 +34,8 @@ step("browses folders and the flat list", async () => {
   await see("1,402 keys");
   assert(row("dev/").textContent.includes("200 keys") && row("prod/").textContent.includes("1,000+ keys"), "the sizes of folders");
   assert(all("tbody tr").length === 4 && row("motd").textContent.includes("in 60 min"), "a key beside the folders");
+  assert(all("thead th").map((cell) => cell.textContent).join() === "Name,Expires,Revision,Size", "the columns");
+  assert(all("tbody tr").every((line) => line.children.length === 4), "a cell for each column");
   await look("folders", ["phone", "dark", "desktop"]);
   await press("prod/");
   await press("eu/");

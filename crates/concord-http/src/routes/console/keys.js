@@ -10,7 +10,7 @@ import { bytes, counted, duration, number, time } from "./format.js";
 const SEPARATORS = "/:";
 const PAGE = 100;
 const TYPING_MS = 200;
-const COLUMNS = [["Name", "grow"], ["Format", "minor"], ["Expires", "minor"], ["Revision", "number minor"], ["Size", "number"]];
+const COLUMNS = [["Name", "grow"], ["Expires", "minor"], ["Revision", "number minor"], ["Size", "number"]];
 
 /// Shows a key or a prefix as links to its folders.
 export function breadcrumbs(path, parameters = {}) {
@@ -43,13 +43,13 @@ function entry(kind, name, base64, to, { prefix, search }) {
 function cells(item, list) {
   if (item.kind === "folder") {
     const count = item.more ? `${number(item.keys)}+ keys` : counted(item.keys, "key");
-    return [entry("folder", item.prefix, item.prefix_base64, (prefix) => href("keys", { prefix }), list), "", "", "", dim(count)];
+    return [entry("folder", item.prefix, item.prefix_base64, (prefix) => href("keys", { prefix }), list), "", "", dim(count)];
   }
-  const { key, key_base64, format, lease, ttl_ms, mod_revision } = item.record;
+  const { key, key_base64, lease, ttl_ms, mod_revision } = item.record;
   const excerpt = item.excerpt && h("small", {}, found(item.excerpt, list.search, String));
   const expiry = lease !== undefined ? badge("with its lease") : ttl_ms !== null && badge(`in ${duration(ttl_ms)}`);
   const link = entry("file", key, key_base64, (name) => href("keys", {}, name), list);
-  return [[link, excerpt], dim(format), expiry, dim(mod_revision), dim(bytes(item.value_bytes))];
+  return [[link, excerpt], expiry, dim(mod_revision), dim(bytes(item.value_bytes))];
 }
 
 function listKeys(place, list, signal) {
