@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use concord_core::ids::Revision;
+use concord_core::value::Value;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -55,8 +56,8 @@ impl<T> OpenMirror<T> {
     }
 
     /// Sets the largest size of the copy: 64 MiB by default. A record counts with its key, its stored value and 256
-    /// bytes. Above the limit, reads fail with `quota_exceeded` until the prefix fits again. While the mirror reads the
-    /// prefix again, it holds two copies.
+    /// bytes. Above the limit, reads fail with `quota_exceeded` until the prefix fits again. The mirror also holds each
+    /// value as a `T`, which does not count. While it reads the prefix again, it holds two copies.
     pub fn bytes_max(mut self, bytes: usize) -> Self {
         self.bytes_max = bytes;
         self
@@ -243,6 +244,7 @@ impl<T> Mirror<T> {
 
 /// The values of a mirror at one revision.
 pub struct Snapshot<T> {
+    prefix: Arc<str>,
     items: Map<Arc<Item<T>>>,
     revision: Revision,
     /// Grows whenever the items may have changed.
@@ -251,6 +253,8 @@ pub struct Snapshot<T> {
 
 struct Item<T> {
     row: Result<Row<T>, Error>,
+    /// For [`Snapshot::parse`], because a `T` no longer tells text from a document.
+    stored: Value,
     size_bytes: usize,
 }
 
@@ -302,11 +306,52 @@ impl<T> Snapshot<T> {
     pub fn errors(&self) -> impl Iterator<Item = &Error> {
         self.items.values().filter_map(|item| item.row.as_ref().err())
     }
+
+    /// Reads all records into one value, such as a struct of settings. A `/` in a key nests.
+    ///
+    /// ```no_run
+    /// #[derive(serde::Deserialize)]
+    /// struct Settings {
+    ///     workers: u32,
+    ///     db: Database,
+    /// }
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Database {
+    ///     password: String,
+    /// }
+    ///
+    /// # async fn example(db: concord_kv::Concord) -> Result<(), concord_kv::Error> {
+    /// // The keys are `billing/workers` and `billing/db/password`.
+    /// let mirror = db.mirror::<serde::de::IgnoredAny>("billing/").await?;
+    /// let settings: Settings = mirror.snapshot().parse()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// It reads the stored values, so `T` has no effect. With `IgnoredAny`, `T` needs no memory. The type of each field
+    /// decides how its value is read, also within a document:
+    ///
+    /// - A string gets text unchanged, and the text of a number or a bool.
+    /// - A number, a bool, a list, a map or a struct reads text as JSON. A folder also fills a map or a struct.
+    /// - An enum takes the name of a variant, or an object or a folder with one variant.
+    /// - An `Option` is `None` without its key, and for the document `null`.
+    /// - A type that accepts any value gets text as a string. So do the fields of a flattened struct or an untagged enum.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_value` if a key is missing, does not fit its field, or is also a folder. The error names the key, and
+    /// never its value. So it also omits a message that the field's type has written itself.
+    pub fn parse<S: DeserializeOwned>(&self) -> Result<S, Error> {
+        let entries = self.items.entries().map(|(id, item)| (id, &item.stored));
+        concord_value::read_tree(&self.prefix, entries).map_err(Error::from)
+    }
 }
 
 impl<T> Clone for Snapshot<T> {
     fn clone(&self) -> Self {
         Self {
+            prefix: Arc::clone(&self.prefix),
             items: self.items.clone(),
             ..*self
         }

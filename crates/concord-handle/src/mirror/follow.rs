@@ -13,6 +13,7 @@ use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
+use concord_core::value::Value;
 use futures::stream::{self, StreamExt as _};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -125,6 +126,7 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
     /// Reads the state, and opens a watch directly behind it.
     async fn load(&self, changes: u64, consistency: ReadConsistency) -> Result<(Draft<T>, Watcher), Error> {
         let snapshot = Snapshot {
+            prefix: self.prefix.as_str().into(),
             items: Map::new(),
             revision: Revision::EMPTY,
             changes,
@@ -230,6 +232,7 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
         let item = record.map(|record| Item {
             row: Row::read(&self.prefix, record)
                 .inspect_err(|error| tracing::warn!(%error, "a record does not fit the type of its mirror")),
+            stored: copy_of(&record.value),
             size_bytes: key.as_bytes().len() + record.bytes().len() + MIRROR_RECORD_BYTES,
         });
         draft.size_bytes += item.as_ref().map_or(0, |item| item.size_bytes);
@@ -249,6 +252,11 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
         );
         Err(Error::new(ErrorKind::QuotaExceeded, message))
     }
+}
+
+/// Returns a value with memory of its own. The original may share that of a whole page.
+fn copy_of(value: &Value) -> Value {
+    Value::new(value.format(), value.bytes().to_vec()).unwrap_or_else(|_| value.clone())
 }
 
 fn went_back(leader: Revision) -> Error {

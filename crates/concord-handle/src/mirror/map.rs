@@ -61,6 +61,11 @@ impl<V: Clone> Map<V> {
 
     /// Returns the values in the order of their keys.
     pub(super) fn values(&self) -> impl Iterator<Item = &V> {
+        self.entries().map(|(_, value)| value)
+    }
+
+    /// Returns the keys in order, each with its value.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], &V)> {
         let (mut next, mut above) = (self.root.as_deref(), Vec::new());
         std::iter::from_fn(move || {
             while let Some(node) = next {
@@ -69,7 +74,7 @@ impl<V: Clone> Map<V> {
             }
             let node = above.pop()?;
             next = node.right.as_deref();
-            Some(&node.value)
+            Some((&*node.key, &node.value))
         })
     }
 }

@@ -60,6 +60,39 @@ async fn a_mirror_follows_changes_and_reports_records_of_another_shape() {
 }
 
 #[tokio::test]
+async fn a_snapshot_is_parsed_into_one_struct_whatever_the_type_of_its_mirror() {
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Settings {
+        workers: u32,
+        db: Database,
+    }
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Database {
+        password: String,
+    }
+
+    let db = open().await;
+    db.put_many([("c/workers", "32"), ("c/db/password", "1.10")])
+        .await
+        .unwrap();
+    let mut mirror = db.mirror::<serde::de::IgnoredAny>("c/").await.unwrap();
+    let numbers = db.mirror::<u32>("c/").await.unwrap();
+    let first = mirror.snapshot();
+    let settings: Settings = first.parse().unwrap();
+    assert_eq!(settings.workers, 32);
+    assert_eq!(settings.db.password, "1.10");
+    assert_eq!(numbers.snapshot().parse::<Settings>().unwrap(), settings);
+
+    db.put("c/workers", "secret").await.unwrap();
+    let error = mirror.changed().await.unwrap().parse::<Settings>().unwrap_err();
+    assert_eq!(error.code(), "invalid_value");
+    assert_eq!(error.message(), "c/workers: expected u32");
+    assert_eq!(first.parse::<Settings>().unwrap(), settings);
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_number_finds_the_row_of_either_kind_of_table() {
     let db = open().await;
     db.put("c:7", 1).await.unwrap();
