@@ -37,6 +37,10 @@ pub struct WatchParams {
     /// Add the previous record to each event.
     #[serde(skip_serializing_if = "Not::not")]
     pub with_previous: bool,
+    /// Require the right to read all watched keys, for as long as the watch is open, and fail with `forbidden`
+    /// otherwise. Without it, the watch omits the keys that the caller may not read.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub whole: bool,
     /// Start at this revision (included), up to the next revision. Without it, only new changes are reported.
     pub from_revision: Option<u64>,
     /// Start after this position: the `id` of an event or the `position` of a response. The header `Last-Event-ID`

@@ -82,6 +82,9 @@ pub(crate) async fn watch(
     if params.with_previous {
         watch = watch.with_previous();
     }
+    if params.whole {
+        watch = watch.whole();
+    }
     if let Some(position) = beginning(&headers, &params)? {
         watch = watch.after(position);
     }
