@@ -2,7 +2,8 @@
 
 import griffe
 
-_INTERFACES = ("concord_kv._blocking", "concord_kv._shared", "concord_kv.aio")
+_ASYNCIO = ("concord_kv.aio", "concord_kv._aio_registry")
+_INTERFACES = ("concord_kv._blocking", "concord_kv._shared", *_ASYNCIO)
 _READING_ORDER = ("concord_kv._blocking", "concord_kv._names", "concord_kv._results", "concord_kv._errors")
 
 
@@ -31,6 +32,7 @@ class PublicView(griffe.Extension):
             members.sort(key=lambda member: (_READING_ORDER.index(member.module.path), member.lineno))
         else:
             # The others are the results and exceptions of `concord_kv`. The search would find each one twice.
-            members = sorted((member for member in members if not member.is_alias), key=lambda member: member.lineno)
+            members = [member for member in members if member.module.path in _ASYNCIO]
+            members.sort(key=lambda member: (_ASYNCIO.index(member.module.path), member.lineno))
         if members:
             mod.exports = [member.name for member in members]
