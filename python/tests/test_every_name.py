@@ -61,6 +61,16 @@ async def use_keys(do, db):
     assert await do(db.delete("a"))
 
 
+async def use_mirror(do, db):
+    async with do.enter(await do(db.mirror("m/"))) as mirror:
+        assert await do.first(mirror) == {}
+        revision = await do(db.put("m/a", 1))
+        snapshot = await do.first(mirror)
+        assert isinstance(snapshot, do.module.Snapshot) and snapshot.revision >= revision
+        assert snapshot == mirror.snapshot() == {"a": 1}
+        await do(mirror.close())
+
+
 async def use_transactions(do, db):
     later = db.queue("later")
 
@@ -192,7 +202,7 @@ async def test_each_public_name_works(module, storage, directory, node, monkeypa
     unused = track_calls(monkeypatch, public_callables(module, storage))
     do = Form(module)
     async with do.enter(module.open(directory, timeout=PATIENCE)) as db:
-        for use in (use_keys, use_transactions, use_recipes, use_registry, use_queues):
+        for use in (use_keys, use_mirror, use_transactions, use_recipes, use_registry, use_queues):
             await use(do, db)
     with pytest.raises(module.Error, match="closed"):
         await do(db.get("a"))

@@ -134,7 +134,7 @@ def test_the_first_task_of_the_page_on_celery_runs(celery_site, tmp_path, monkey
 
 def test_the_example_of_services_and_settings_runs():
     with Script(examples("docs/guide/python.md")[1:2]) as example:
-        assert example.result().splitlines() == ["[('host-7', '10.0.0.7:80')]", "put settings/workers 4"]
+        assert example.result().splitlines() == ["[('host-7', '10.0.0.7:80')]", "4 workers"]
 
 
 def order(address):

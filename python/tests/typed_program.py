@@ -44,6 +44,13 @@ async def typed_queue_with_asyncio(db: aio.Concord) -> None:
         assert_type(job.value, Mail)
 
 
+async def typed_mirrors(db: concord_kv.Concord, other: aio.Concord) -> None:
+    with db.mirror("settings/") as mirror:
+        assert_type(next(mirror).revision, int)
+        mirror.snapshot()["workers"] = 4  # type: ignore[index]
+    assert_type((await other.mirror("settings/")).snapshot(), concord_kv.Snapshot)
+
+
 def annotations_of_release_0_7(db: concord_kv.Concord, mail: Queue, info: concord_kv.JobInfo) -> None:
     other = db.queue("other")
     other.enqueue(info.value)

@@ -9,6 +9,7 @@ from ._blocking import (
     Guard,
     Job,
     Lock,
+    Mirror,
     Observation,
     Queue,
     RateLimiter,
@@ -35,7 +36,19 @@ from ._errors import (
     Wait,
 )
 from ._names import escape_name
-from ._results import Decision, Enqueued, Event, Instance, JobInfo, Listing, QueueStatus, Record, Records, ScheduleInfo
+from ._results import (
+    Decision,
+    Enqueued,
+    Event,
+    Instance,
+    JobInfo,
+    Listing,
+    QueueStatus,
+    Record,
+    Records,
+    ScheduleInfo,
+    Snapshot,
+)
 
 __all__ = [
     "Busy",
@@ -55,6 +68,7 @@ __all__ = [
     "Listing",
     "Lock",
     "Lost",
+    "Mirror",
     "NotFound",
     "Observation",
     "OpenError",
@@ -67,6 +81,7 @@ __all__ = [
     "Registration",
     "Registry",
     "ScheduleInfo",
+    "Snapshot",
     "Transaction",
     "Unavailable",
     "Snooze",

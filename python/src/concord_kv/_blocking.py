@@ -15,6 +15,7 @@ from ._operations import (
     levels,
     limiters,
     locks,
+    mirrors,
     queues,
     registrations,
     schedules,
@@ -25,12 +26,25 @@ from ._operations import (
 from ._operations import keys as key_operations
 from ._operations.claimer import Rules
 from ._operations.levels import Consistency
-from ._results import Decision, Enqueued, Event, Instance, JobInfo, Listing, QueueStatus, Record, Records, ScheduleInfo
+from ._results import (
+    Decision,
+    Enqueued,
+    Event,
+    Instance,
+    JobInfo,
+    Listing,
+    QueueStatus,
+    Record,
+    Records,
+    ScheduleInfo,
+    Snapshot,
+)
 from ._settings import TIMEOUT_DEFAULT
 from ._shared import (
     BaseConcord,
     BaseGuard,
     BaseJob,
+    BaseMirror,
     BaseQueue,
     BaseRegistration,
     BaseTransaction,
@@ -214,6 +228,20 @@ class Concord(BaseConcord):
         level = levels.query_of(consistency, max_staleness)
         return Watch(watches.Watcher(self._client, prefix, after, initial, level))
 
+    def mirror(
+        self, prefix: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Mirror:
+        """Reads all keys with a prefix into memory, and keeps that copy current.
+
+        Args:
+            prefix: The start of the keys. The token must have the right to read all of them.
+            consistency: "eventual" lets one node give the first snapshot, also without a quorum.
+            max_staleness: Makes that read eventual, and fails if its answer could be older than this.
+        """
+        follower = mirrors.Follower(self._client, prefix, levels.query_of(consistency, max_staleness))
+        finish(follower.start())
+        return Mirror(follower)
+
     def transaction(self, function: Callable[[Transaction], T]) -> T:
         """Runs a function as a serializable transaction, again after each conflict, and returns its result."""
         result = finish(transactions.run(self._client, _with_transaction(function)))
@@ -306,6 +334,32 @@ class Watch(BaseWatch):
     def close(self) -> None:
         """Ends the iteration, also while another thread or task waits in it."""
         self._watcher.close()
+
+
+class Mirror(BaseMirror):
+    """A copy of a prefix that follows whole revisions, also across outages and in a forked child.
+
+    Iteration gives the present snapshot, and the newest one after changes. It raises what `snapshot` raises.
+    """
+
+    def __enter__(self) -> Mirror:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._follower.close()
+
+    def __iter__(self) -> Mirror:
+        return self
+
+    def __next__(self) -> Snapshot:
+        snapshot = finish(self._follower.next())
+        if snapshot is None:
+            raise StopIteration
+        return snapshot
+
+    def close(self) -> None:
+        """Ends the mirror and its iteration, also while another thread or task waits in it."""
+        self._follower.close()
 
 
 class Transaction(BaseTransaction):

@@ -1,10 +1,11 @@
 """What calls return. Times are seconds since 1970. No `repr` shows a value, which may be secret or large."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Generic, Literal, TypeVar
 
 from ._typing import V
+from ._values import document
 
 _Item = TypeVar("_Item")
 
@@ -33,6 +34,40 @@ class Records(list[Record]):
         super().__init__(records)
         self.revision = revision
         self.age = age
+
+
+class Snapshot(Mapping[str, Any]):
+    """The values of a mirror at one `revision`, by their keys without the prefix. It never changes.
+
+    Each read of a dict or a list returns a copy.
+    """
+
+    def __init__(self, values: Mapping[str, Any], revision: int) -> None:
+        self._values = values
+        self._revision = revision
+
+    @property
+    def revision(self) -> int:
+        """The revision of the store at which the prefix had these values."""
+        return self._revision
+
+    def __getitem__(self, name: str) -> Any:
+        value = self._values[name]
+        # Other snapshots and other threads share the value.
+        return document(value) if isinstance(value, dict | list) else value
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._values
+
+    def __iter__(self) -> Iterator[str]:
+        """Gives the keys in order."""
+        return iter(sorted(self._values))
+
+    def __len__(self) -> int:
+        return len(self._values)
+
+    def __repr__(self) -> str:
+        return f"<Snapshot of {len(self)} keys at revision {self.revision}>"
 
 
 class Listing(list[_Item]):

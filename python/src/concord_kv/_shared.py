@@ -1,14 +1,17 @@
 """The parts of the public classes that do not wait, and so are the same with and without asyncio."""
 
+import weakref
 from collections.abc import Callable
 from typing import Concatenate, Generic, ParamSpec, Protocol, TypeVar
 
 from ._client import Client
 from ._operations.claims import Claim
 from ._operations.locks import Holder
+from ._operations.mirrors import Follower
 from ._operations.registrations import Registrar
 from ._operations.transactions import Attempt
 from ._operations.watches import Watcher
+from ._results import Snapshot
 from ._times import Duration
 from ._typing import V
 from ._values import text
@@ -103,6 +106,23 @@ class BaseWatch:
     def age(self) -> float | None:
         """For an eventual watch, by how many seconds the last answer of its node could be outdated, or `None`."""
         return self._watcher.age
+
+
+class BaseMirror:
+    def __init__(self, follower: Follower) -> None:
+        self._follower = follower
+        weakref.finalize(self, follower.abandon).atexit = False
+
+    def __repr__(self) -> str:
+        return f"<Mirror of {self._follower.prefix!r}>"
+
+    def snapshot(self) -> Snapshot:
+        """Returns the newest values from memory. In an outage, these are the last ones that the mirror has read.
+
+        It raises `Error` while the store refuses the token, and after the mirror or its handle is closed. The first
+        call in a forked child waits for the present values, for up to two seconds.
+        """
+        return self._follower.snapshot()
 
 
 class BaseRegistration:

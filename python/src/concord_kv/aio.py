@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from typing import Any, Generic, Literal, cast, overload
 
 from . import _settings
@@ -36,6 +36,7 @@ from ._operations import (
     levels,
     limiters,
     locks,
+    mirrors,
     queues,
     schedules,
     transactions,
@@ -46,12 +47,25 @@ from ._operations.awaits import must_be_awaited
 from ._operations.claimer import Rules
 from ._operations.claims import Claim
 from ._operations.levels import Consistency
-from ._results import Decision, Enqueued, Event, Instance, JobInfo, Listing, QueueStatus, Record, Records, ScheduleInfo
+from ._results import (
+    Decision,
+    Enqueued,
+    Event,
+    Instance,
+    JobInfo,
+    Listing,
+    QueueStatus,
+    Record,
+    Records,
+    ScheduleInfo,
+    Snapshot,
+)
 from ._settings import TIMEOUT_DEFAULT
 from ._shared import (
     BaseConcord,
     BaseGuard,
     BaseJob,
+    BaseMirror,
     BaseQueue,
     BaseTransaction,
     BaseWatch,
@@ -84,6 +98,7 @@ __all__ = [
     "Listing",
     "Lock",
     "Lost",
+    "Mirror",
     "NotFound",
     "Observation",
     "OpenError",
@@ -96,6 +111,7 @@ __all__ = [
     "Registration",
     "Registry",
     "ScheduleInfo",
+    "Snapshot",
     "Transaction",
     "Unavailable",
     "Snooze",
@@ -276,6 +292,18 @@ class Concord(BaseConcord):
         level = levels.query_of(consistency, max_staleness)
         return Watch(watches.Watcher(self._client, prefix, after, initial, level))
 
+    def mirror(
+        self, prefix: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Mirror:
+        """Reads all keys with a prefix into memory, and keeps that copy current. Await it, or use it in `async with`.
+
+        Args:
+            prefix: The start of the keys. The token must have the right to read all of them.
+            consistency: "eventual" lets one node give the first snapshot, also without a quorum.
+            max_staleness: Makes that read eventual, and fails if its answer could be older than this.
+        """
+        return Mirror(mirrors.Follower(self._client, prefix, levels.query_of(consistency, max_staleness)))
+
     async def transaction(self, function: Callable[[Transaction], Awaitable[T]]) -> T:
         """Runs a function as a serializable transaction, again after each conflict, and returns its result."""
         result = await transactions.run(self._client, _with_transaction(function))
@@ -368,6 +396,36 @@ class Watch(BaseWatch):
     async def close(self) -> None:
         """Ends the iteration, also while another thread or task waits in it."""
         self._watcher.close()
+
+
+class Mirror(BaseMirror):
+    """A copy of a prefix that follows whole revisions, also across outages and in a forked child.
+
+    Iteration gives the present snapshot, and the newest one after changes. It raises what `snapshot` raises.
+    """
+
+    def __await__(self) -> Generator[Any, None, Mirror]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Mirror:
+        await self._follower.start()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._follower.close()
+
+    def __aiter__(self) -> Mirror:
+        return self
+
+    async def __anext__(self) -> Snapshot:
+        snapshot = await self._follower.next()
+        if snapshot is None:
+            raise StopAsyncIteration
+        return snapshot
+
+    async def close(self) -> None:
+        """Ends the mirror and its iteration, also while another thread or task waits in it."""
+        self._follower.close()
 
 
 class Transaction(BaseTransaction):

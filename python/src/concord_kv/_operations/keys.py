@@ -15,6 +15,9 @@ from .._transport.messages import Request
 from .._values import Fields, check_count, decode_key, decode_value, encode_value, integer, items, text
 from .levels import with_level
 
+# Makes the call for a request, as `Client.call` does. Background work adds its scope and its driver.
+Caller = Callable[[Request], Call]
+
 _PAGE_RECORDS = 1000
 _READ_KEYS_MAX = 500
 # The parts of a transaction.
@@ -160,10 +163,14 @@ def check_limit(limit: int | None) -> None:
 
 
 async def scan(client: Client, prefix: str, limit: int | None, revision: int | None = None, level: str = "") -> Records:
+    return await read_records(client.call, prefix, limit, revision, level)
+
+
+async def read_records(caller: Caller, prefix: str, limit: int | None, revision: int | None, level: str) -> Records:
     check_limit(limit)
     page_records = _PAGE_RECORDS if limit is None else min(max(limit, 1), _PAGE_RECORDS)
     path = with_level(f"/kv?with_ttl&limit={page_records}&prefix={quote(text(prefix, 'a prefix'))}", level)
-    call = client.call(Request("GET", path if revision is None else f"{path}&revision={revision}"))
+    call = caller(Request("GET", path if revision is None else f"{path}&revision={revision}"))
     page = await call.run()
     # All pages show the revision of the first one.
     age = call.response.age()
@@ -172,4 +179,4 @@ async def scan(client: Client, prefix: str, limit: int | None, revision: int | N
         records.extend(decode_record(item, age) for item in page["items"])
         if page["next_cursor"] is None or (limit is not None and len(records) >= limit):
             return Records(records[:limit], page["revision"], age=age)
-        page = await client.read(f"{path}&{urlencode({'cursor': page['next_cursor']})}")
+        page = await caller(Request("GET", f"{path}&{urlencode({'cursor': page['next_cursor']})}")).run()

@@ -83,18 +83,26 @@ class Watcher:
 class Page(NamedTuple):
     events: list[Event]
     age: float | None
+    # The last revision whose events are all on this page or an earlier one.
+    revision: int
 
 
 async def read_page(
     client: Client, query: Fields, wait: float, scope: Scope | None, level: str, timeout: float | None = None
 ) -> Page:
     """Returns the next events, and moves the field `after` of the query past them."""
+    return await request_page(lambda request: client.call(request, scope), query, wait, level, timeout)
+
+
+async def request_page(
+    caller: keys.Caller, query: Fields, wait: float, level: str, timeout: float | None = None
+) -> Page:
     path = with_level(f"/watch?{urlencode(query)}&wait={encode_duration(wait or 0.001)}", level)
-    call = client.call(Request("GET", path, wait=wait, timeout=timeout), scope)
+    call = caller(Request("GET", path, wait=wait, timeout=timeout))
     page = await call.run()
     events = [_decode(event) for event in page["events"]]
     query["after"] = page["position"]
-    return Page(events, call.response.age())
+    return Page(events, call.response.age(), page["revision"])
 
 
 async def poll(
