@@ -14,6 +14,7 @@ use concord_core::value::Value;
 use concord_node::rates::uncounted;
 
 use super::claim::Application;
+use super::line::Line;
 use super::name::Place;
 use crate::concord::retried::has_write_id;
 use crate::concord::{Concord, Leased};
@@ -180,7 +181,7 @@ impl Application {
             let message = format!("lease {lease} does not belong to the leader of `{name}`");
             Error::new(ErrorKind::ConditionFailed, message).with("lease", lease.get())
         };
-        let txn = match self.line().await?.into_first() {
+        let txn = match unreserved(self.line().await)?.into_first() {
             // The first candidate stays first until its key is deleted.
             Some(leader) if leader.lease == lease => Transaction::new()
                 .when(key(&leader.key).create_revision().is(leader.token))
@@ -195,6 +196,14 @@ impl Application {
         }
         Ok(done.revision)
     }
+}
+
+/// Gives back the memory that a read of the queue has reserved. The caller drops the queue before it writes or waits.
+///
+/// A small node has memory for only a few pages. Requests that kept it would write a few at a time, and share no syncs.
+fn unreserved(line: Result<Line, Error>) -> Result<Line, Error> {
+    concord_node::room::leave();
+    line
 }
 
 async fn send(

@@ -54,7 +54,11 @@ where
 {
     let mut since = token;
     loop {
-        let (standing, revision) = look(since).await?;
+        let looked = look(since).await;
+        // A wait or a write follows, during which other requests need the memory of the page.
+        #[cfg(feature = "embedded")]
+        concord_node::room::leave();
+        let (standing, revision) = looked?;
         let (others, held, missing) = match standing {
             Standing::First => return Ok(Some(revision)),
             Standing::Lost => return Ok(None),
@@ -65,8 +69,6 @@ where
                 missing,
             } => (concord.watch().prefix(prefix), held, missing),
         };
-        #[cfg(feature = "embedded")]
-        concord_node::room::leave();
         let moved = async {
             let permit = concord.own_watch_permit();
             if let (None, 1, Some(other)) = (&permit, held.len(), held.keys().next()) {

@@ -1,11 +1,14 @@
-//! Three nodes whose syncs all take long, also those of small files and directories, which the simulator does not delay.
+//! Nodes whose syncs all take long, also those of small files and directories, which the simulator does not delay.
 
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use concord_server::client::Request;
+use futures::future::join_all;
 use serde_json::json;
 
+use crate::cluster::aging::metric;
 use crate::cluster::alone;
 use crate::process::{Cluster, eventually, retry, run};
 
@@ -13,14 +16,14 @@ use crate::process::{Cluster, eventually, retry, run};
 const DELAY_MS: u64 = 700;
 
 /// Compiles the library of the benchmarks that delays each sync.
-fn sync_delay_library() -> PathBuf {
+fn sync_delay_library(delay_ms: u64) -> PathBuf {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../benches/sync_delay.c");
-    let library = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("sync-delay-{DELAY_MS}.so"));
+    let library = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("sync-delay-{delay_ms}.so"));
     let mut compiler = Command::new("cc");
     compiler.args([
         "-shared",
         "-fPIC",
-        &format!("-DDELAY_NS={DELAY_MS}000000L"),
+        &format!("-DDELAY_NS={delay_ms}000000L"),
         source,
         "-o",
     ]);
@@ -41,7 +44,7 @@ async fn put(cluster: &Cluster) {
 #[tokio::test]
 async fn nodes_with_slow_disks_elect_commit_and_name_the_cause() {
     let _alone = alone().await;
-    let library = sync_delay_library();
+    let library = sync_delay_library(DELAY_MS);
     let mut cluster = Cluster::start(3).await;
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     for node in &mut cluster.nodes {
@@ -68,4 +71,34 @@ async fn nodes_with_slow_disks_elect_commit_and_name_the_cause() {
             .ok_or(printed)
     })
     .await;
+}
+
+/// This node has memory for three pages. Requests that kept theirs while they write would need 70 syncs.
+#[tokio::test]
+async fn concurrent_locks_share_syncs_on_a_small_node() {
+    let _alone = alone().await;
+    let mut cluster = Cluster::of(1);
+    let node = &mut cluster.nodes[0];
+    node.settings("[limits]\nmemory_bytes = \"512MiB\"\n");
+    let mut command = node.command();
+    command.env("LD_PRELOAD", sync_delay_library(200));
+    node.start_as(command);
+    put(&cluster).await;
+
+    let node = &cluster.nodes[0];
+    let client = node.client().with_timeout(Duration::from_secs(60));
+    let lock = |number| {
+        Request::post(format!("/api/v1/locks/name-{number}"))
+            .json(&json!({ "ttl": 600 }))
+            .idempotent(None)
+    };
+    let requests: Vec<Request> = (0..200_u32).map(lock).collect();
+    let before = metric(node, "log_sync_seconds_count").await.unwrap();
+    for answer in join_all(requests.iter().map(|request| client.send(request))).await {
+        answer.unwrap();
+    }
+    let syncs = metric(node, "log_sync_seconds_count").await.unwrap() - before;
+    println!("200 locks took {syncs} syncs");
+    // On a busy machine, the requests arrive during several syncs.
+    assert!(syncs <= 20.0, "{syncs} syncs");
 }

@@ -18,7 +18,7 @@ use concord_node::rates::counted_once;
 use tokio::runtime::Handle;
 
 use super::polls::{Poll, Polls};
-use super::{Held, send, unconfirmed, with_lease_of_client};
+use super::{Held, send, unconfirmed, unreserved, with_lease_of_client};
 use crate::concord::new_lease::NewLease;
 use crate::concord::retried::has_write_id;
 use crate::concord::write_id::with_write_id;
@@ -237,7 +237,7 @@ impl Queued<'_> {
 
     /// Reads the current position.
     async fn look(&self) -> Result<Position, Error> {
-        let line = Line::read(self.concord(), self.claim.place(), Freshness::Now).await?;
+        let line = unreserved(Line::read(self.concord(), self.claim.place(), Freshness::Now).await)?;
         let is_own = |holder: &Holder| holder.key == *self.claim.key() && holder.token == self.entered.token;
         Ok(match line.holders.iter().position(is_own) {
             Some(0) => Position::First,
@@ -401,5 +401,53 @@ impl Queued<'_> {
             return error;
         }
         Error::new(ErrorKind::ConditionFailed, HAS_ENDED)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use concord_core::value::Value;
+    use concord_node::room;
+
+    use super::*;
+    use crate::recipes::name::{Kind, Place};
+    use crate::testing::Cluster;
+
+    const HOUR: Duration = Duration::from_hours(1);
+
+    /// Runs a request that ends with a write. A reservation that it still has would have lasted through that write.
+    async fn keeps_no_memory<T>(request: impl Future<Output = T>) -> T {
+        let (answer, reserved) = room::scope(Box::pin(request)).await;
+        assert!(reserved.is_none(), "{reserved:?}");
+        answer
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn no_request_writes_with_the_reservation_of_a_page() {
+        let cluster = Cluster::start(1).await.unwrap();
+        for kind in [Kind::Lock, Kind::Election] {
+            let mut application = Application::new(cluster.node(0), Place::new(kind, "x"));
+            application.ttl = HOUR;
+            let acquire = application.acquire_for_client(Duration::ZERO, Some(b"key".as_slice()));
+            let first = keeps_no_memory(acquire).await.unwrap();
+
+            let proclaim = application.proclaim(first.lease.id, Value::text("value"), None);
+            keeps_no_memory(proclaim).await.unwrap();
+
+            let give_up = application.acquire_for_client(Duration::from_millis(1), None);
+            let refusal = keeps_no_memory(give_up).await.unwrap_err();
+            assert_eq!(refusal.kind(), ErrorKind::ConditionFailed);
+
+            let release = async {
+                while application.line().await.unwrap().holders.len() < 2 {
+                    tokio::task::yield_now().await;
+                }
+                cluster.node(0).lease_revoke(first.lease.id).await.unwrap();
+            };
+            let wait = keeps_no_memory(application.acquire_for_client(HOUR, None));
+            let (second, ()) = tokio::join!(wait, release);
+            assert!(second.unwrap().token > first.token);
+        }
+        cluster.stop().await.unwrap();
     }
 }

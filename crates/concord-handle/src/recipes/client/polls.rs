@@ -19,7 +19,7 @@ use concord_core::ids::{LeaseId, Revision};
 use tokio::time::Instant;
 
 use super::acquire::Outcome;
-use super::{Held, send};
+use super::{Held, send, unreserved};
 use crate::concord::Concord;
 use crate::concord::new_lease::{derived_lease_id, digest_of};
 use crate::concord::poll_series::Series;
@@ -107,7 +107,7 @@ impl<'a> Polls<'a> {
                 Outcome::Acquired(held) => return Ok(held),
                 Outcome::Taken if number == start && is_start_old => {}
                 Outcome::Taken => {
-                    let line = application.line().await?;
+                    let line = unreserved(application.line().await)?;
                     let is_queued = line.holders.iter().any(|holder| holder.lease == self.lease);
                     if !line.holders.is_empty() && !is_queued {
                         return Err(application.held_by(line.holders.first()));
