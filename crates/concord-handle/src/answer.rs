@@ -188,11 +188,13 @@ impl Entry {
     }
 
     /// Returns the format of the value.
+    #[inline]
     pub fn format(&self) -> ValueFormat {
         self.stored().format()
     }
 
     /// Returns the text, if the value is text.
+    #[inline]
     pub fn text(&self) -> Option<&str> {
         match self.format() {
             ValueFormat::Text => str::from_utf8(self.bytes()).ok(),
@@ -227,6 +229,7 @@ impl Entry {
     }
 
     /// Does [`Entry::parse`], with an error to which the caller can add the key.
+    #[inline]
     pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, UnfitValue> {
         self.text()
             .map_or_else(|| read_stored(self.format(), self.bytes()), read_text)
@@ -255,26 +258,31 @@ impl Entry {
     }
 
     /// Returns the revision at which the key was created, or created again after a deletion.
+    #[inline]
     pub fn create_revision(&self) -> Revision {
         from_record!(self, create_revision)
     }
 
     /// Returns the revision of the last write.
+    #[inline]
     pub fn mod_revision(&self) -> Revision {
         from_record!(self, mod_revision)
     }
 
     /// Returns the number of writes since the key was created; 1 for a new key.
+    #[inline]
     pub fn version(&self) -> u64 {
         from_record!(self, version)
     }
 
     /// Returns when the key expires, by the cluster's clock, or `None` if it does not expire.
+    #[inline]
     pub fn expires_at(&self) -> Option<Timestamp> {
         from_record!(self, expires_at)
     }
 
     /// Returns the lease to which the key is attached.
+    #[inline]
     pub fn lease(&self) -> Option<LeaseId> {
         from_record!(self, lease)
     }

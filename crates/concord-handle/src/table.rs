@@ -52,6 +52,7 @@ pub use self::transaction::{Committed, Expiry, Tx, TxList, TxLookup};
 #[cfg(feature = "embedded")]
 pub(crate) use self::transaction::{only, too_many_parts};
 pub use self::watch::{RowBatch, RowEvent, RowWatch, RowWatcher};
+use crate::answer::Answer;
 use crate::concord::{Concord, Delete, EnsureIndex, Lookup, Put, Query, Scan, Write};
 use crate::error::Error;
 use crate::shape::RowType;
@@ -215,9 +216,16 @@ impl<T: DeserializeOwned> Table<T> {
     /// `invalid_value` if the record does not fit `T`; otherwise those of [`Concord::get`].
     pub async fn get(&self, id: impl Display) -> Result<Option<Row<T>>, Error> {
         let key = self.key(id);
-        let found = self.concord.get(&key).plan(self.plan).only_record().await?.data;
-        let row = found.map(|entry| Row::of_entry(&self.prefix, key, &entry));
-        row.transpose()
+        let answer = self.concord.get(&key).plan(self.plan).only_record().await;
+        // Matched in place, because each `?`, `map` and `transpose` would copy the answer or the row.
+        match answer {
+            Ok(Answer {
+                data: Some(ref entry),
+                ..
+            }) => Row::of_entry(&self.prefix, key, entry),
+            Ok(Answer { data: None, .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Reads all rows in the order of their keys. Errors and consistency are those of [`Concord::scan`].

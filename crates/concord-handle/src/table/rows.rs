@@ -153,21 +153,25 @@ impl<T: DeserializeOwned> Row<T> {
     }
 
     /// Reads the entry of a key that starts with `prefix`, without a copy of its key or value.
-    pub(super) fn of_entry(prefix: &str, mut key: String, entry: &Entry) -> Result<Self, Error> {
-        let value = match entry.read() {
-            Ok(value) => value,
-            Err(error) => return Err(error.of_key(&Key::new(key)?).into()),
-        };
-        key.drain(..prefix.len());
-        Ok(Self {
-            id: key,
-            value,
-            create_revision: entry.create_revision(),
-            mod_revision: entry.mod_revision(),
-            version: entry.version(),
-            expires_at: entry.expires_at(),
-            lease: entry.lease(),
-        })
+    ///
+    /// It returns the result of [`Table::get`](super::Table::get), so that the row is built where the caller receives it.
+    #[inline]
+    pub(super) fn of_entry(prefix: &str, mut key: String, entry: &Entry) -> Result<Option<Self>, Error> {
+        match entry.read() {
+            Ok(value) => {
+                key.drain(..prefix.len());
+                Ok(Some(Self {
+                    id: key,
+                    value,
+                    create_revision: entry.create_revision(),
+                    mod_revision: entry.mod_revision(),
+                    version: entry.version(),
+                    expires_at: entry.expires_at(),
+                    lease: entry.lease(),
+                }))
+            }
+            Err(error) => Err(error.of_key(&Key::new(key)?).into()),
+        }
     }
 }
 
