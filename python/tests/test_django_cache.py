@@ -143,6 +143,15 @@ def test_a_value_that_cannot_be_read_is_a_miss(cache, db, caplog, foreign):
     assert cache.get("key") == "new"
 
 
+def test_get_many_returns_the_entries_around_an_unreadable_one_in_order(cache, db, caplog):
+    cache.set("unreadable", 1)
+    db.put(only_record(db).key, b"secret")
+    cache.set_many({"z": "text", "none": None, "a": 7})
+    found = cache.get_many(["z", "unreadable", "absent", "none", "a"])
+    assert list(found.items()) == [("z", "text"), ("none", None), ("a", 7)]
+    assert caplog.text.count("counts as absent") == 1 and "secret" not in caplog.text
+
+
 def test_calls_take_any_number_of_keys(cache, db):
     values = {f"key{number}": number for number in range(10_100)}
     assert cache.set_many(values) == []

@@ -1,6 +1,7 @@
 """Values and keys in the JSON of the HTTP API: `str` is text, `bytes` is binary, and the rest is a document."""
 
 import base64
+import binascii
 import math
 from collections.abc import Iterable, Mapping
 from typing import Any, TypeVar
@@ -20,7 +21,8 @@ def encode_value(value: object) -> Fields:
 
 def decode_value(fields: Fields) -> Any:
     if fields.get("format") == "binary":
-        return base64.b64decode(fields["value"])
+        # `base64.b64decode` would copy the text first.
+        return binascii.a2b_base64(fields["value"])
     return fields.get("value")
 
 

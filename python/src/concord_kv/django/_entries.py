@@ -1,17 +1,20 @@
 """The entries of a cache, as keys of its tenant. This is the only module of the package that pickles."""
 
+import binascii
 import hashlib
 import pickle
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from .._client import Client
+from .._drivers import Operation
 from .._errors import Error, OutcomeUnknown
 from .._log import log
 from .._operations import gets
 from .._operations import keys as key_operations
 from .._operations.conflicts import Conflict, until_committed
 from .._times import encode_duration, steady_clock
+from .._transport.messages import Request
 from .._values import Fields, decode_value, encode_value
 from ._eviction import TooLarge, Write, Writer
 from ._tenant import NOTHING, Size, Tenant
@@ -28,6 +31,8 @@ _BATCH = Size(keys=500, bytes=1 << 20)
 # One batch takes at most this share of the quota, so that it evicts only a part of the cache.
 _BATCH_SHARE = 4
 _LOG_SECONDS = 10
+# A copy costs less than a new hash with its options.
+_EMPTY_DIGEST = hashlib.blake2s(digest_size=16)
 
 Stored = int | bytes
 
@@ -46,9 +51,13 @@ def _decode(key: str, stored: object) -> Any:
     try:
         return pickle.loads(stored)  # type: ignore[arg-type]
     except Exception as error:
-        # The text of the error can quote the value.
-        log.warning("the cache entry %s counts as absent, because unpickling raises %s", key, type(error).__name__)
+        _log_unreadable(key, error)
         return MISSING
+
+
+def _log_unreadable(key: str, error: Exception) -> None:
+    # The text of the error can quote the value.
+    log.warning("the cache entry %s counts as absent, because unpickling raises %s", key, type(error).__name__)
 
 
 def _size(key: str, stored: Stored) -> Size:
@@ -79,7 +88,9 @@ class Entries:
 
     def key(self, name: str) -> str:
         """A name can have any length. That of a session is also a secret, while keys appear in logs and errors."""
-        return self.tenant.prefix + hashlib.blake2s(name.encode("utf-8", "surrogatepass"), digest_size=16).hexdigest()
+        digest = _EMPTY_DIGEST.copy()
+        digest.update(name.encode("utf-8", "surrogatepass"))
+        return self.tenant.prefix + digest.hexdigest()
 
     async def get(self, key: str) -> Any:
         stored = await gets.get(self.client, key, MISSING)
@@ -89,11 +100,19 @@ class Entries:
         return await key_operations.find(self.client, key) is not None
 
     async def get_many(self, keys: list[str]) -> dict[str, Any]:
+        def read(part: list[str]) -> Operation[Fields]:
+            return self.client.send(Request("POST", "/kv/bulk/get", {"keys": part}))
+
         values = {}
-        for part in _parts(keys):
-            for key, stored in (await key_operations.get_many(self.client, part)).items():
-                if (value := _decode(key, stored)) is not MISSING:
-                    values[key] = value
+        for key, found in (await key_operations.find_many(keys, read)).items():
+            # Most entries are pickled. Two calls for each of them would take a tenth of the time.
+            if found.get("format") == "binary":
+                try:
+                    values[key] = pickle.loads(binascii.a2b_base64(found["value"]))
+                except Exception as error:
+                    _log_unreadable(key, error)
+            elif (value := _decode(key, decode_value(found))) is not MISSING:
+                values[key] = value
         return values
 
     async def set_many(self, values: Mapping[str, Stored], ttl: float | None) -> list[str]:
