@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::filter::Doubt;
+use super::gaps::LOST_LINES;
 
 /// For each kind of doubt: the number of its lines, and their earliest and latest time.
 #[derive(Debug, Default)]
@@ -27,8 +28,9 @@ impl Doubts {
                 Doubt::Hashed => {
                     "a request that may match has its keys as hashes that this search cannot compare"
                 }
-                Doubt::Lost => "the node has lost lines",
+                Doubt::Lost => LOST_LINES,
                 Doubt::Counted => "rejected requests were only counted",
+                Doubt::Missing => "lines are missing inside a file",
             };
             match count {
                 1 => format!("{what}: see the line at {earliest}"),

@@ -10,12 +10,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
+use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::chain::{HASH_CHARS, Hash};
+use super::chain::Hash;
+use super::line::Summary;
 use super::read::Backward;
 use crate::limits::{AUDIT_LINE_BYTES_MAX, AUDIT_NUMBER_MAX};
 
@@ -127,14 +128,19 @@ pub(super) fn read_head(dir: &Path) -> io::Result<Option<(String, Head)>> {
     }))
 }
 
-/// The fields of a file's first line that are needed to continue the log.
+/// The fields of a file's first line that are needed to continue or search the log.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct HeaderLine {
+    #[serde(default)]
+    pub(super) seq: u64,
     pub(super) kind: String,
     pub(super) time: String,
     pub(super) format: u64,
     pub(super) log: String,
     pub(super) file: u64,
+    /// The release that has written the file.
+    #[serde(default)]
+    pub(super) version: String,
     pub(super) seal: String,
     #[serde(default)]
     pub(super) key_id: String,
@@ -154,22 +160,18 @@ pub(super) fn header_of(file: &fs::File) -> io::Result<Option<HeaderLine>> {
     Ok(header.filter(|header| header.kind == super::line::Kind::Header.name()))
 }
 
-/// Returns the header of a file, and the hash with which it ends. `None` if the file is gone or has no header.
-pub(super) fn read_both_ends(path: &Path) -> io::Result<Option<(HeaderLine, Option<Hash>)>> {
-    let Some(mut file) = super::read::open(path)? else {
+/// Returns the header of a file, and its last whole line unless that is damaged. `None` if the file is gone or has no
+/// header.
+pub(super) fn read_both_ends(path: &Path) -> io::Result<Option<(HeaderLine, Option<Summary>)>> {
+    let Some(file) = super::read::open(path)? else {
         return Ok(None);
     };
     let Some(header) = header_of(&file)? else {
         return Ok(None);
     };
-    let mut end = [0; HASH_CHARS + b"\"}\n".len()];
-    let offset = file.metadata()?.len().saturating_sub(end.len() as u64);
-    file.seek(SeekFrom::Start(offset))?;
-    let hash = file
-        .read_exact(&mut end)
-        .ok()
-        .and_then(|()| end.get(..HASH_CHARS));
-    Ok(Some((header, hash.and_then(Hash::parse))))
+    let len = file.metadata()?.len();
+    let last = Backward::new(file, len).next()?;
+    Ok(Some((header, last.and_then(|(_, line)| Summary::parse(&line)))))
 }
 
 /// The end of a file.

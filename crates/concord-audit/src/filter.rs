@@ -59,6 +59,8 @@ pub(super) enum Doubt {
     Lost,
     /// The line counts rejected requests.
     Counted,
+    /// Lines before this one were removed from its file.
+    Missing,
 }
 
 impl From<bool> for Match {
@@ -163,6 +165,12 @@ impl Filter {
     /// Returns whether the filter selects every line.
     pub(super) fn is_all(&self) -> bool {
         self.from.is_none() && self.upto.is_none() && !self.is_about_requests()
+    }
+
+    /// Returns whether a part of the period lies between two times, which may be in either order.
+    pub(super) fn overlaps(&self, one: u64, other: u64) -> bool {
+        self.from.is_none_or(|from| from <= one.max(other))
+            && self.upto.is_none_or(|upto| one.min(other) <= upto)
     }
 
     /// Returns whether the filter asks for reads or renewals that may have been allowed.

@@ -1,6 +1,7 @@
 //! Finds the periods of a search for which the directory has no lines, although there may have been requests.
 //!
-//! It reads only the first line and the last hash of each file. Not here: damage inside a file, which `verify` finds.
+//! It reads only the first and the last line of each file. Not here: lines that are missing inside a file (`selection`), and
+//! lines that were changed (`verify`).
 
 use std::io;
 use std::path::Path;
@@ -10,12 +11,26 @@ use concord_core::plural::counted;
 use super::chain::Hash;
 use super::files;
 use super::filter::Filter;
+use super::line::Summary;
 use super::time::{self, Moment};
 
 /// The maximum number of gaps that a search names.
 const GAPS_NAMED_MAX: usize = 5;
 /// A period that begins this much later than now has a wrong unit, and not only a wrong clock.
 const FUTURE_MICROS: u64 = 86_400 * 1_000_000;
+
+pub(super) const LOST_LINES: &str = "the node has lost lines";
+const NO_FILE: &str = "the directory has no file of an audit log";
+
+/// Returns whether a warning of a search says that lines of its period are missing from the log.
+///
+/// The removal of the oldest files does not count, because every log has retention limits. Only the text of a warning travels
+/// between nodes and to clients, so these words must stay.
+pub fn is_gap_warning(warning: &str) -> bool {
+    [" are missing", LOST_LINES, NO_FILE]
+        .iter()
+        .any(|words| warning.contains(*words))
+}
 
 /// Returns a warning for each part of the filter's period that the files do not cover.
 pub(super) fn warnings(dir: &Path, filter: &Filter, now: u64) -> io::Result<Vec<String>> {
@@ -28,31 +43,42 @@ pub(super) fn warnings(dir: &Path, filter: &Filter, now: u64) -> io::Result<Vec<
     // Read before the other files, because a log that is being written only grows.
     let head = files::read_head(dir)?;
     let mut found = Vec::new();
-    // The number, the first time and the last hash of the previous file.
-    let (mut last, mut began, mut end) = (0, 0, Some(Hash::NONE));
+    // The number, the last time and the last line of the previous file.
+    let (mut last, mut ended, mut end) = (0, 0, None::<Summary>);
     for (number, path) in files::list(dir)? {
-        let Some((header, hash)) = files::read_both_ends(&path)? else {
+        let Some((header, own_end)) = files::read_both_ends(&path)? else {
             continue;
         };
-        let begins = Moment::parse(&header.time).map_or(began, |moment| moment.first);
-        let is_gap = end.is_none() || end != Hash::parse(header.previous.as_bytes());
+        let begins = Moment::parse(&header.time).map_or(ended, |moment| moment.first);
+        let previous = Hash::parse(header.previous.as_bytes());
+        let is_gap = match end {
+            // A start continues the hashes of a file that was cut, but not its numbers.
+            Some(end) => previous != Some(end.hash) || header.seq > end.seq + 1,
+            None => last > 0 || previous != Some(Hash::NONE),
+        };
         let time = time::text(begins);
         match (last, is_gap) {
             (0, true) if from <= begins => {
                 found.push(format!("the files with lines before {time} were removed"))
             }
             (0, false) if upto < begins => found.push(format!("the log begins only at {time}")),
-            (1.., true) if from <= begins && began <= upto => found.push(format!(
+            (1.., true) if filter.overlaps(ended, begins) => found.push(format!(
                 "lines before {time} are missing: file {number} does not continue file {last}"
             )),
             _ => {}
         }
-        (last, began, end) = (number, begins, hash);
+        (last, ended, end) = (number, own_end.map_or(begins, |line| line.time), own_end);
     }
     if last == 0 {
-        found.push("the directory has no file of an audit log".to_owned());
-    } else if began <= upto && head.is_some_and(|(_, head)| head.file > last) {
-        found.push(format!("the files after file {last} are missing"));
+        found.push(NO_FILE.to_owned());
+    } else if let Some((_, head)) = head
+        && ended <= upto
+    {
+        if head.file > last {
+            found.push(format!("the files after file {last} are missing"));
+        } else if end.is_some_and(|end| head.file == last && head.seq > end.seq) {
+            found.push(format!("the last lines of file {last} are missing"));
+        }
     }
     if found.len() > GAPS_NAMED_MAX {
         let more = found.split_off(GAPS_NAMED_MAX).len();

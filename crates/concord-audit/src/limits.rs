@@ -63,6 +63,11 @@ pub const AUDIT_ROTATE_BYTES: u64 = 64 << 20;
 /// The allowed sizes of a file.
 pub const AUDIT_ROTATE_RANGE: std::ops::RangeInclusive<u64> = (64 << 10)..=(4 << 30);
 
+/// How much earlier a line may be than another one that is before it in its file. An earlier line begins a new file.
+///
+/// Searches rely on this limit for files that are already written, so it must not grow.
+pub(crate) const AUDIT_DISORDER_MICROS: u64 = 10_000_000;
+
 /// The default number of days for which files are kept.
 pub const AUDIT_RETENTION_DAYS: u64 = 90;
 

@@ -13,7 +13,8 @@ use concord_auth::Place;
 
 use super::body::Event;
 use super::chain::{HASH_CHARS, Hash, Keys, NameHash, Seal, hex_digits};
-use super::time::Stamp;
+use super::read::Lines;
+use super::time::{Moment, Stamp};
 use crate::limits::{AUDIT_BOUND_BYTES_MAX, AUDIT_NUMBER_MAX};
 use concord_core::error::Detail;
 
@@ -68,6 +69,8 @@ pub(super) struct Chain {
     pub(super) seq: u64,
     pub(super) head: Hash,
     pub(super) stamp: Stamp,
+    /// The latest time in the current file.
+    pub(super) latest: u64,
 }
 
 impl Chain {
@@ -79,6 +82,14 @@ impl Chain {
         micros: u64,
         body: impl FnOnce(&mut Fields<'_>),
     ) {
+        self.latest = match kind {
+            Kind::Header => micros,
+            Kind::Event | Kind::Lost | Kind::Refused | Kind::Removed | Kind::Closed => {
+                self.latest.max(micros)
+            }
+        };
+        // A note begins no new file if the clock has just stepped back. So it keeps the order of this one.
+        let micros = if kind == Kind::Event { micros } else { self.latest };
         let begin = out.len();
         self.seq += 1;
         let (digits, unused) = digits_of(self.seq);
@@ -350,6 +361,31 @@ impl<'a> Sealed<'a> {
             hash: Hash::parse(hash)?,
             seq,
             is_event: after.starts_with(b",\"kind\":\"event\","),
+        })
+    }
+}
+
+/// The fields from which a search learns the period of a file, and which lines are missing.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Summary {
+    pub(super) seq: u64,
+    pub(super) hash: Hash,
+    /// In microseconds since the Unix epoch.
+    pub(super) time: u64,
+    /// Whether the line stands for lines that were lost.
+    pub(super) is_lost: bool,
+}
+
+impl Summary {
+    /// Returns `None` if this is not a valid line.
+    pub(super) fn parse(line: &[u8]) -> Option<Self> {
+        let sealed = Sealed::parse(line)?;
+        let (_, fields) = std::str::from_utf8(sealed.body).ok()?.split_once(',')?;
+        Some(Self {
+            seq: sealed.seq,
+            hash: sealed.hash,
+            time: Moment::parse(Lines::time_of(fields)?)?.first,
+            is_lost: fields.starts_with("\"kind\":\"lost\","),
         })
     }
 }

@@ -8,8 +8,13 @@ use super::chain::Keys;
 use super::doubts::Doubts;
 use super::files;
 use super::filter::{Filter, Match};
+use super::selection::Selection;
 use super::verify::{AuditHead, AuditReport, HeadFile, Verifier};
 use crate::limits::{AUDIT_EXPORT_CHUNK_BYTES, AUDIT_LINE_BYTES_MAX, AUDIT_SCAN_LINES_MAX};
+
+/// The sizes of the first and the largest read of [`Backward`]. Most callers need only the last line.
+const BACKWARD_BYTES_MIN: u64 = 4 << 10;
+const BACKWARD_BYTES_MAX: u64 = 256 << 10;
 
 /// A position between two lines of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,10 +58,7 @@ pub(super) fn page(
     after: Option<Place>,
 ) -> io::Result<(Lines, Doubts)> {
     let mut page = Paging {
-        filter,
-        secrets,
-        keys: None,
-        doubts: Doubts::default(),
+        selection: Selection::new(filter, secrets),
         limit,
         visits: 0,
         found: Lines::default(),
@@ -67,15 +69,11 @@ pub(super) fn page(
     } else {
         page.forward(&all, after)?
     };
-    Ok((Lines { next, ..page.found }, page.doubts))
+    Ok((Lines { next, ..page.found }, page.selection.doubts))
 }
 
 struct Paging<'a> {
-    filter: &'a Filter,
-    secrets: &'a [Keys],
-    /// The secret of the file that is being read.
-    keys: Option<&'a Keys>,
-    doubts: Doubts,
+    selection: Selection<'a>,
     limit: usize,
     visits: usize,
     found: Lines,
@@ -85,16 +83,9 @@ impl Paging<'_> {
     /// Returns `true` when the page is complete. `place` is where the reading of this line began.
     fn visit(&mut self, line: &[u8], place: Place) -> bool {
         self.visits += 1;
-        match self.filter.matches(line, self.keys) {
-            Match::Yes => {
-                self.found.lines.push(String::from_utf8_lossy(line).into_owned());
-                self.found.places.push(place);
-            }
-            Match::Maybe(doubt) => {
-                let line = String::from_utf8_lossy(line);
-                self.doubts.add(doubt, Lines::time_of(&line).unwrap_or_default());
-            }
-            Match::No => {}
+        if self.selection.matches(line) == Match::Yes {
+            self.found.lines.push(String::from_utf8_lossy(line).into_owned());
+            self.found.places.push(place);
         }
         let is_complete = self.found.lines.len() >= self.limit || self.visits >= AUDIT_SCAN_LINES_MAX;
         if is_complete {
@@ -110,15 +101,16 @@ impl Paging<'_> {
     ) -> io::Result<Option<Place>> {
         let begin = after.unwrap_or(Place { file: 0, offset: 0 });
         for (&number, path) in all.range(begin.file..) {
-            let mut file = match open(path)? {
-                Some(file) => file,
-                None => continue,
+            let Some(mut file) = self.selection.open(path)? else {
+                continue;
             };
-            self.keys = secret_of(&file, self.secrets)?;
             let mut offset = match number == begin.file {
                 true => begin.offset.min(file.metadata()?.len()),
                 false => 0,
             };
+            if let Some((_, line)) = Backward::new(file.try_clone()?, offset).next()? {
+                self.selection.continue_after(&line);
+            }
             file.seek(SeekFrom::Start(offset))?;
             let mut reader = BufReader::with_capacity(1 << 18, file);
             let mut line = Vec::new();
@@ -140,13 +132,20 @@ impl Paging<'_> {
     ) -> io::Result<Option<Place>> {
         let last = before.map_or(u64::MAX, |place| place.file);
         for (&number, path) in all.range(..=last).rev() {
-            let Some(file) = open(path)? else { continue };
-            self.keys = secret_of(&file, self.secrets)?;
+            let Some(mut file) = self.selection.open(path)? else {
+                continue;
+            };
             let len = file.metadata()?.len();
             let end = match before.filter(|place| place.file == number) {
                 Some(place) => place.offset.min(len),
                 None => len,
             };
+            if end < len {
+                file.seek(SeekFrom::Start(end))?;
+                if let Some(line) = next_line(&mut BufReader::new(file.try_clone()?), &mut Vec::new())? {
+                    self.selection.continue_after(line);
+                }
+            }
             let mut lines = Backward::new(file, end);
             while let Some((offset, line)) = lines.next()? {
                 let end = offset + line.len() as u64 + 1;
@@ -176,6 +175,8 @@ pub(super) struct Backward {
     /// Bytes that were read but not returned yet.
     buffer: Vec<u8>,
     is_trimmed: bool,
+    /// The size of the next read.
+    read_bytes: u64,
 }
 
 impl Backward {
@@ -185,6 +186,7 @@ impl Backward {
             begin: end,
             buffer: Vec::new(),
             is_trimmed: false,
+            read_bytes: BACKWARD_BYTES_MIN,
         }
     }
 
@@ -225,7 +227,8 @@ impl Backward {
     }
 
     fn read_more(&mut self) -> io::Result<()> {
-        let size = self.begin.min(1 << 18);
+        let size = self.begin.min(self.read_bytes);
+        self.read_bytes = BACKWARD_BYTES_MAX.min(self.read_bytes * 2);
         self.begin -= size;
         self.file.seek(SeekFrom::Start(self.begin))?;
         let mut more = Vec::new();
@@ -245,15 +248,6 @@ pub(super) fn open(path: &Path) -> io::Result<Option<File>> {
     }
 }
 
-/// Returns the secret with which a file that was just opened is written, if it is among these.
-fn secret_of<'a>(mut file: &File, secrets: &'a [Keys]) -> io::Result<Option<&'a Keys>> {
-    let Some(header) = files::header_of(file)? else {
-        return file.rewind().map(|()| secrets.first());
-    };
-    file.rewind()?;
-    Ok(secrets.iter().find(|keys| keys.id() == header.key_id))
-}
-
 /// Returns the next complete line without its line feed. At the end, returns `None` and leaves the bytes
 /// after the last line feed in `line`.
 fn next_line<'a>(reader: &mut BufReader<File>, line: &'a mut Vec<u8>) -> io::Result<Option<&'a [u8]>> {
@@ -271,21 +265,23 @@ fn next_line<'a>(reader: &mut BufReader<File>, line: &'a mut Vec<u8>) -> io::Res
 }
 
 /// Passes all matching lines to `take`, the oldest first, in chunks of whole lines. `take` returns whether to
-/// continue. An export has no place for warnings, so it also has the lines that may match.
+/// continue. Not every caller can show warnings, so an export also has the lines that may match.
 pub(super) fn export(
     dir: &Path,
     filter: &Filter,
     secrets: &[Keys],
     mut take: impl FnMut(Vec<u8>) -> bool,
-) -> io::Result<()> {
+) -> io::Result<Doubts> {
+    let mut selection = Selection::new(filter, secrets);
     let mut chunk = Vec::with_capacity(AUDIT_EXPORT_CHUNK_BYTES);
     for path in files::list(dir)?.values() {
-        let Some(file) = open(path)? else { continue };
-        let keys = secret_of(&file, secrets)?;
+        let Some(file) = selection.open(path)? else {
+            continue;
+        };
         let mut reader = BufReader::with_capacity(1 << 18, file);
         let mut line = Vec::new();
         while let Some(whole) = next_line(&mut reader, &mut line)? {
-            if filter.matches(whole, keys) != Match::No {
+            if selection.matches(whole) != Match::No {
                 chunk.extend_from_slice(whole);
                 chunk.push(b'\n');
             }
@@ -295,14 +291,14 @@ pub(super) fn export(
                     Vec::with_capacity(AUDIT_EXPORT_CHUNK_BYTES),
                 ))
             {
-                return Ok(());
+                return Ok(selection.doubts);
             }
         }
     }
     if !chunk.is_empty() {
         take(chunk);
     }
-    Ok(())
+    Ok(selection.doubts)
 }
 
 /// Verifies every line of a log. A copy (`is_copy`) has no `head.json` to compare with.

@@ -128,13 +128,15 @@ impl LogFiles {
     }
 
     /// Passes all matching lines to `take`, in chunks of whole lines, until `take` returns `false`. This includes
-    /// the lines that may match.
+    /// the lines that may match. Returns warnings, as [`Self::search`] does.
     ///
     /// # Errors
     ///
     /// If a file cannot be read.
-    pub fn export(&self, filter: &Filter, take: impl FnMut(Vec<u8>) -> bool) -> io::Result<()> {
-        read::export(&self.dir, filter, &self.keys, take)
+    pub fn export(&self, filter: &Filter, take: impl FnMut(Vec<u8>) -> bool) -> io::Result<Vec<String>> {
+        let mut warnings = gaps::warnings(&self.dir, filter, now_micros())?;
+        warnings.extend(read::export(&self.dir, filter, &self.keys, take)?.warnings());
+        Ok(warnings)
     }
 }
 

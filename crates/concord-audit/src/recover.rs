@@ -85,6 +85,7 @@ pub(super) fn recover(dir: &Path, node: u64, keys: Option<&Keys>, new_log: Strin
             seq: last_line.seq,
             head: last_line.hash,
             stamp: Stamp::new(),
+            latest: 0,
         };
         let mut damage = last_line.damage;
         if let Some((_, head)) = head.filter(|(log, head)| *log == chain.log && head.seq > chain.seq) {
@@ -133,6 +134,7 @@ fn first(
             seq: 0,
             head: Hash::NONE,
             stamp: Stamp::new(),
+            latest: 0,
         };
         return Recovered {
             chain,
@@ -151,6 +153,7 @@ fn first(
             seq,
             head: hash,
             stamp: Stamp::new(),
+            latest: 0,
         },
         next_file: file + 1,
         opening: Opening {

@@ -29,8 +29,8 @@ pub(super) struct Surplus {
 
 /// Returns the files that exceed the limits. The newest file is always kept.
 ///
-/// The age of a file is that of the first line in the next file. The times in the file system are not used,
-/// because they change when files are copied.
+/// The age of a file is that of the first line in the next file, or that of its own last line if the clock has stepped
+/// back between them. The times in the file system are not used, because they change when files are copied.
 pub(super) fn surplus(dir: &Path, limits: Limits, now: u64) -> io::Result<Option<Surplus>> {
     let files: Vec<(u64, PathBuf)> = files::list(dir)?.into_iter().collect();
     let mut bytes = 0_u64;
@@ -52,7 +52,9 @@ pub(super) fn surplus(dir: &Path, limits: Limits, now: u64) -> io::Result<Option
         ) else {
             break;
         };
-        let reason = if end.first < oldest_kept {
+        let last = files::read_both_ends(&file.1)?.and_then(|(_, last)| last);
+        let ended = last.map_or(end.first, |last| last.time.max(end.first));
+        let reason = if ended < oldest_kept {
             "days"
         } else if limits.bytes > 0 && bytes > limits.bytes {
             "bytes"

@@ -2,6 +2,7 @@
 
 mod damage;
 mod lines;
+mod periods;
 mod pressure;
 mod reads;
 mod searches;

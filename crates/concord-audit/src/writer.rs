@@ -12,6 +12,8 @@
 //!
 //! Lines leave the backlog only if their file is still in the directory after the write. If another program has taken
 //! the file away, they are written again in a new one.
+//!
+//! A new file begins with each day, and when the clock steps back. Searches rely on both (`period`).
 
 use std::fs;
 use std::io;
@@ -29,8 +31,8 @@ use super::status::Shared;
 use super::{retention, time};
 use crate::config::{AuditConfig, AuditSync};
 use crate::limits::{
-    AUDIT_CURRENT_CHECK_INTERVAL, AUDIT_FINISHED_CHECK_INTERVAL, AUDIT_HEAD_INTERVAL, AUDIT_LINGER,
-    AUDIT_RETENTION_INTERVAL, AUDIT_RETRY, AUDIT_WRITE_BYTES,
+    AUDIT_CURRENT_CHECK_INTERVAL, AUDIT_DISORDER_MICROS, AUDIT_FINISHED_CHECK_INTERVAL, AUDIT_HEAD_INTERVAL,
+    AUDIT_LINGER, AUDIT_RETENTION_INTERVAL, AUDIT_RETRY, AUDIT_WRITE_BYTES,
 };
 
 /// The current file.
@@ -40,6 +42,13 @@ struct Current {
     identity: Identity,
     len: u64,
     day: u64,
+}
+
+impl Current {
+    /// Returns whether a line of this time may follow the end of the chain in this file.
+    fn accepts(&self, time: u64, chain: &Chain) -> bool {
+        time::day(time) <= self.day && time.saturating_add(AUDIT_DISORDER_MICROS) >= chain.latest
+    }
 }
 
 /// The state of the writer thread.
@@ -112,7 +121,7 @@ impl Writer {
             data_dir: begin.data_dir,
         };
         match writer.open_first_file() {
-            Ok(()) => writer.retain(),
+            Ok(()) => writer.retain(now_micros()),
             // A node must start on a full disk, so that data can be deleted. The writer tries again, as it does while
             // it runs.
             Err(error) if is_full(&error) => writer.fail(&error),
@@ -204,7 +213,7 @@ impl Writer {
             self.write_head()?;
         }
         if self.retained_at.elapsed() >= AUDIT_RETENTION_INTERVAL {
-            self.retain();
+            self.retain(now_micros());
         }
         Ok(())
     }
@@ -238,7 +247,7 @@ impl Writer {
                 if staged > 0 && (bytes >= AUDIT_WRITE_BYTES || bytes as u64 >= room) {
                     break;
                 }
-                if time_of(item).is_some_and(|time| time::day(time) > current.day) {
+                if time_of(item).is_some_and(|time| !current.accepts(time, &self.chain)) {
                     break;
                 }
                 match item {
@@ -329,19 +338,19 @@ impl Writer {
             .set_missing(&self.dir, self.finished.missing_in(&self.dir));
     }
 
-    /// Opens the next file if the current one is lost, full or from an earlier day.
+    /// Opens the next file if the current one is lost or full, or does not accept a line of this time.
     fn turn_over(&mut self, now: u64) -> io::Result<()> {
         self.abandon_lost_file()?;
         if let Some(current) = &self.current {
-            let is_old = time::day(now) > current.day;
-            if !is_old && current.len < self.config.rotate_bytes {
+            if current.accepts(now, &self.chain) && current.len < self.config.rotate_bytes {
                 return Ok(());
             }
             self.sync()?;
             self.abandon("rotation");
         }
         self.open_file(now)?;
-        self.retain();
+        // With a later time in this note, the new file might not accept the line for which it was opened.
+        self.retain(now);
         Ok(())
     }
 
@@ -470,26 +479,25 @@ impl Writer {
             .retain(|item| !matches!(item, Item::Barrier(_)));
     }
 
-    /// Removes files that exceed the retention limits, after a line about them is on disk.
-    fn retain(&mut self) {
+    /// Removes files that exceed the retention limits, after a line about them with this time is on disk.
+    fn retain(&mut self, time: u64) {
         self.retained_at = Instant::now();
-        if let Err(error) = self.try_retain() {
+        if let Err(error) = self.try_retain(time) {
             tracing::warn!(%error, "cannot remove old audit files");
         }
     }
 
-    fn try_retain(&mut self) -> io::Result<()> {
+    fn try_retain(&mut self, time: u64) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
         // A reader is checking all files and would miss the removed ones. Try again next time.
         let Some(_guard) = shared.begin_retention() else {
             return Ok(());
         };
-        let now = now_micros();
         let limits = retention::Limits {
             days: self.config.retention_days,
             bytes: self.config.retention_bytes,
         };
-        let Some(surplus) = retention::surplus(&self.dir, limits, now)? else {
+        let Some(surplus) = retention::surplus(&self.dir, limits, now_micros())? else {
             return Ok(());
         };
         let Some(current) = &mut self.current else {
@@ -497,7 +505,7 @@ impl Writer {
         };
         let mut chain = self.chain.clone();
         self.buffer.clear();
-        chain.append(&mut self.buffer, Kind::Removed, now, |line| {
+        chain.append(&mut self.buffer, Kind::Removed, time, |line| {
             line.number("from_file", surplus.first);
             line.number("upto_file", surplus.last);
             line.text("end_hash", surplus.end_hash.as_str());

@@ -410,12 +410,13 @@ impl AuditDirectory {
         Ok(AuditPage::new(page, oldest_first))
     }
 
-    /// Passes all matching lines to `take`, in chunks of whole lines, until it returns `false`.
+    /// Passes all matching lines to `take`, in chunks of whole lines, until it returns `false`. Returns warnings like
+    /// [`AuditPage::warnings`].
     ///
     /// # Errors
     ///
     /// If a file cannot be read.
-    pub fn export(&self, filter: &Filter, take: impl FnMut(Vec<u8>) -> bool) -> std::io::Result<()> {
+    pub fn export(&self, filter: &Filter, take: impl FnMut(Vec<u8>) -> bool) -> std::io::Result<Vec<String>> {
         self.0.export(&without_secret(filter), take)
     }
 }

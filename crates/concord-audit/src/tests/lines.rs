@@ -24,6 +24,7 @@ fn chain(seal: Seal) -> Chain {
         seq: 4,
         head: Hash::NONE,
         stamp: Stamp::new(),
+        latest: 0,
     }
 }
 

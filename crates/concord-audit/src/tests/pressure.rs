@@ -266,6 +266,7 @@ async fn a_new_day_begins_a_new_file() {
                 .count()
         })
         .collect();
-    assert_eq!(in_files, [1, 2, 1]);
+    // For the writer, the clock steps back after these lines. That can begin a further file.
+    assert_eq!(in_files[..3], [1, 2, 1]);
     assert!(verify(dir.path(), &AuditConfig::new()).intact);
 }

@@ -8,7 +8,7 @@ use tempfile::tempdir;
 
 use super::*;
 use crate::config::AuditKeyMode;
-use crate::{AdminRequest, Audited, Filter, LogFiles};
+use crate::{AdminRequest, Audited, Filter, LogFiles, is_gap_warning};
 
 fn key(key: &str) -> Filter {
     Filter {
@@ -137,4 +137,72 @@ async fn requests_without_lines_cause_a_warning() {
         ..Filter::default()
     };
     assert_warns(&files, &reads, "audit.log_reads");
+}
+
+/// Returns whether a gap is reported. An export and the pages of one line in both directions must agree.
+fn has_gap(dir: &Path, filter: &Filter) -> bool {
+    let files = LogFiles::new(dir, &[]);
+    let is_reported = |warnings: &[String]| warnings.iter().any(|warning| is_gap_warning(warning));
+    let by_export = is_reported(&files.export(filter, |_| true).unwrap());
+    for oldest_first in [true, false] {
+        let (mut page, mut warnings) = files.search(filter, oldest_first, 1, None).unwrap();
+        while page.next.is_some() {
+            let (next, more) = files.search(filter, oldest_first, 1, page.next).unwrap();
+            page = next;
+            warnings.extend(more);
+        }
+        assert_eq!(is_reported(&warnings), by_export, "{warnings:?}");
+    }
+    by_export
+}
+
+fn remove_line(dir: &Path, file: u64, position: usize) {
+    let path = files::path_of(dir, file);
+    let text = fs::read_to_string(&path).unwrap();
+    let mut kept: Vec<&str> = text.split_inclusive('\n').collect();
+    kept.remove(position);
+    fs::write(&path, kept.concat()).unwrap();
+}
+
+#[tokio::test]
+async fn a_line_that_is_removed_from_a_file_is_a_gap() {
+    let dir = tempdir().unwrap();
+    written(dir.path(), &AuditConfig::new(), 3).await;
+    assert!(!has_gap(dir.path(), &Filter::default()));
+    remove_line(dir.path(), 1, 2);
+    assert!(has_gap(dir.path(), &Filter::default()) && has_gap(dir.path(), &key("x")));
+    let later = Filter {
+        from: Some(crate::writer::now_micros()),
+        ..Filter::default()
+    };
+    assert!(!has_gap(dir.path(), &later));
+}
+
+#[tokio::test]
+async fn an_end_that_is_cut_off_is_a_gap_also_after_a_start() {
+    let dir = tempdir().unwrap();
+    written(dir.path(), &AuditConfig::new(), 1).await;
+    remove_line(dir.path(), 1, 2);
+    assert!(has_gap(dir.path(), &Filter::default()));
+    written(dir.path(), &AuditConfig::new(), 1).await;
+    assert!(has_gap(dir.path(), &Filter::default()));
+}
+
+#[tokio::test]
+async fn lost_lines_are_a_gap() {
+    let dir = tempdir().unwrap();
+    let mut config = AuditConfig::new();
+    config.queue_lines = 0;
+    log_of(dir.path(), &config, &delete("k")).await;
+    assert!(has_gap(dir.path(), &Filter::default()) && has_gap(dir.path(), &key("k")));
+}
+
+#[tokio::test]
+async fn what_retention_removes_is_no_gap() {
+    let dir = tempdir().unwrap();
+    let mut config = small();
+    config.retention_bytes = 4_000;
+    written(dir.path(), &config, 30).await;
+    assert_warns(&LogFiles::new(dir.path(), &[]), &key("x"), "were removed");
+    assert!(!has_gap(dir.path(), &Filter::default()));
 }

@@ -1,0 +1,86 @@
+//! Applies a filter to consecutive lines of a file, in either direction, and notices what they show to be missing.
+//!
+//! Not here: lines that are missing between files (`gaps`).
+
+use std::fs::File;
+use std::io::{self, Seek as _};
+use std::path::Path;
+
+use super::chain::Keys;
+use super::doubts::Doubts;
+use super::filter::{Doubt, Filter, Match};
+use super::line::Summary;
+use super::{files, period, read, time};
+
+/// The state of one search or export.
+pub(super) struct Selection<'a> {
+    filter: &'a Filter,
+    secrets: &'a [Keys],
+    /// The secret of the file that is being read.
+    keys: Option<&'a Keys>,
+    /// The last valid line that was read in that file.
+    previous: Option<Summary>,
+    pub(super) doubts: Doubts,
+}
+
+impl<'a> Selection<'a> {
+    pub(super) fn new(filter: &'a Filter, secrets: &'a [Keys]) -> Self {
+        Self {
+            filter,
+            secrets,
+            keys: None,
+            previous: None,
+            doubts: Doubts::default(),
+        }
+    }
+
+    /// Begins the next file. Returns `None` if it is gone, or ends before the period.
+    pub(super) fn open(&mut self, path: &Path) -> io::Result<Option<File>> {
+        if period::is_before(path, self.filter)? {
+            return Ok(None);
+        }
+        let Some(mut file) = read::open(path)? else {
+            return Ok(None);
+        };
+        self.keys = match files::header_of(&file)? {
+            Some(header) => self.secrets.iter().find(|keys| keys.id() == header.key_id),
+            None => self.secrets.first(),
+        };
+        self.previous = None;
+        file.rewind()?;
+        Ok(Some(file))
+    }
+
+    /// Continues after the line with which the page before has ended.
+    pub(super) fn continue_after(&mut self, line: &[u8]) {
+        self.previous = Summary::parse(line);
+    }
+
+    /// Returns whether the filter selects the next line.
+    pub(super) fn matches(&mut self, line: &[u8]) -> Match {
+        let found = self.filter.matches(line, self.keys);
+        let summary = Summary::parse(line);
+        match found {
+            Match::Maybe(doubt) => {
+                let text = String::from_utf8_lossy(line);
+                self.doubts
+                    .add(doubt, read::Lines::time_of(&text).unwrap_or_default());
+            }
+            Match::Yes => {
+                if let Some(lost) = summary.filter(|summary| summary.is_lost) {
+                    self.doubts.add(Doubt::Lost, &time::text(lost.time));
+                }
+            }
+            Match::No => {}
+        }
+        if let Some(next) = summary
+            && let Some(previous) = self.previous.replace(next)
+            && previous.seq.abs_diff(next.seq) > 1
+            && self.filter.overlaps(previous.time, next.time)
+        {
+            self.doubts
+                .add(Doubt::Missing, &time::text(previous.time.max(next.time)));
+        }
+        found
+    }
+}
