@@ -8,9 +8,9 @@ use super::ClientArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Find lines of all nodes by principal, operation, result or key, the newest first. Fails if a member is missing.
+    /// Find lines of all nodes by principal, operation, result or key, the newest first. Fails if lines are missing.
     Query(Box<AuditQueryArgs>),
-    /// Print all matching lines of all nodes in their original text, the oldest first. Fails if a member is missing.
+    /// Print all matching lines of all nodes in their original text, the oldest first. Fails if lines are missing.
     Export(Box<AuditExportArgs>),
     /// Verify that no line was edited, added, reordered or removed. Exits with 10 if one was.
     Verify(Box<AuditVerifyArgs>),

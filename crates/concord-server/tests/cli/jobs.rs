@@ -122,6 +122,34 @@ async fn one_node_reports_the_health_and_the_audit_log_of_all() {
 }
 
 #[tokio::test]
+async fn a_search_of_a_log_with_a_gap_prints_its_lines_and_then_fails() {
+    let mut cluster = Cluster::of(1);
+    cluster.nodes[0].settings("[audit]\nenabled = true\n");
+    cluster.start_all();
+    cluster.ready().await;
+    let node = &cluster.nodes[0];
+    for key in ["before", "removed", "after"] {
+        put(node, key).await;
+    }
+    assert!(ok(node, &["audit", "export"]).contains("\"removed\""));
+    let dir = node.data_dir().join("audit");
+    let path = dir.join("audit-0000000001.jsonl");
+    let text = fs::read_to_string(&path).unwrap();
+    let kept = text
+        .split_inclusive('\n')
+        .filter(|line| !line.contains("\"removed\""));
+    fs::write(&path, kept.collect::<String>()).unwrap();
+    for words in [&["query"][..], &["query", "-o", "json"], &["export"]] {
+        for source in [&[][..], &["--this-node"], &["--dir", dir.to_str().unwrap()]] {
+            let partial = run(node, &[&["audit"], words, source].concat());
+            assert_eq!(partial.status.code(), Some(1), "{partial:?}");
+            assert!(stdout(&partial).contains("before") && stdout(&partial).contains("after"));
+            assert!(stderr(&partial).contains("has a gap"), "{partial:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_secret_and_the_log_filter_change_on_sighup() {
     // Each write needs both nodes.
     let mut cluster = Cluster::of(2);

@@ -1,7 +1,6 @@
 //! Commands for the audit logs of running nodes, or for the files in a directory.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -18,7 +17,7 @@ use crate::args::{
 use crate::error::CliError;
 use crate::output::{cell, plain};
 use crate::session::Session;
-use concord_audit::{AuditHead, Filter, Moment, UNKNOWN_SECRET};
+use concord_audit::{AuditHead, Filter, Moment, UNKNOWN_SECRET, is_gap_warning};
 use concord_input::secret::{oddity, read_shared};
 use concord_input::value::{Origin, clean};
 use concord_kv::audit::{AuditCursor, AuditDirectory};
@@ -73,7 +72,7 @@ pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result
 }
 
 async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliError> {
-    let mut missing = Vec::new();
+    let mut omissions = Omissions::default();
     let (lines, cursor) = match &args.place.dir {
         Some(dir) => {
             let cursor = args.cursor.as_deref().map(str::parse::<AuditCursor>).transpose();
@@ -82,7 +81,7 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
             let page = directory(dir, args.place.secret_file.as_slice())?
                 .page(&filter(&args.filter)?, args.oldest, limit, cursor)
                 .map_err(|error| CliError::io(dir.display().to_string(), error))?;
-            warn(session, &page.warnings)?;
+            omissions.warn(session, page.warnings)?;
             let lines = page
                 .lines
                 .iter()
@@ -91,13 +90,11 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
         }
         None => {
             let answer = ask(session, args).await?;
-            missing = answer.data::<Page>()?.missing;
+            omissions.add(session, answer.data()?)?;
             let mut answer: Value = answer.data()?;
-            let warnings = answer.get("warnings").and_then(Value::as_array);
-            warn(session, warnings.into_iter().flatten().filter_map(Value::as_str))?;
             if session.out.is_json() {
                 session.out.json(&answer)?;
-                return check_members(session, &missing);
+                return omissions.check(session);
             }
             let cursor = answer
                 .get("next_cursor")
@@ -111,9 +108,10 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
         }
     };
     if session.out.is_json() {
-        return session
+        session
             .out
-            .json(&json!({ "lines": lines, "next_cursor": cursor }));
+            .json(&json!({ "lines": lines, "next_cursor": cursor }))?;
+        return omissions.check(session);
     }
     let mut head = vec!["TIME", "WHO", "OPERATION", "ABOUT", "RESULT", "REVISION"];
     let mut rows: Vec<_> = lines.iter().map(row).collect();
@@ -127,7 +125,7 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
     if let Some(cursor) = cursor {
         session.out.hint(&format!("more: --cursor {cursor}"))?;
     }
-    check_members(session, &missing)
+    omissions.check(session)
 }
 
 /// Returns a page of running nodes.
@@ -149,25 +147,57 @@ async fn search(session: &Session, request: Request, this_node: bool) -> Result<
     Ok(session.client.send(&request.query("nodes", Some("all"))).await?)
 }
 
-/// Fails if the printed lines lack those of a member.
-fn check_members(session: &mut Session, missing: &[Missing]) -> Result<(), CliError> {
-    if missing.is_empty() {
-        return Ok(());
-    }
-    session.out.flush()?;
-    let describe =
-        |Missing { node_id, reason }: &Missing| format!("the lines of node {node_id} are missing: {reason}");
-    let message = format!(
-        "{}. Run the command again when every member answers and has an audit log, or read one log with --this-node",
-        Vec::from_iter(missing.iter().map(describe)).join("; ")
-    );
-    Err(CliError::request("incomplete", message))
+/// What the printed lines are known to lack.
+#[derive(Default)]
+struct Omissions {
+    /// The members whose logs were not searched, each with the reason.
+    members: BTreeMap<u64, String>,
+    /// The first warning that lines are missing from a log.
+    gap: Option<String>,
 }
 
-/// Prints why a page may lack requests that match.
-fn warn(session: &mut Session, warnings: impl IntoIterator<Item = impl Display>) -> Result<(), CliError> {
-    let mut warnings = warnings.into_iter();
-    warnings.try_for_each(|warning| session.out.hint(&format!("warning: {warning}")))
+impl Omissions {
+    fn add(&mut self, session: &mut Session, page: Page) -> Result<(), CliError> {
+        let members = page
+            .missing
+            .into_iter()
+            .map(|member| (member.node_id, member.reason));
+        self.members.extend(members);
+        self.warn(session, page.warnings)
+    }
+
+    /// Prints why the lines may lack requests that match.
+    fn warn(&mut self, session: &mut Session, warnings: Vec<String>) -> Result<(), CliError> {
+        for warning in warnings {
+            session.out.hint(&format!("warning: {warning}"))?;
+            if is_gap_warning(&warning) {
+                self.gap.get_or_insert(warning);
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a member or a part of a log is missing.
+    fn check(self, session: &mut Session) -> Result<(), CliError> {
+        session.out.flush()?;
+        if !self.members.is_empty() {
+            let members = self.members.iter();
+            let reasons = members.map(|(id, reason)| format!("the lines of node {id} are missing: {reason}"));
+            let message = format!(
+                "{}. Run the command again when every member answers and has an audit log, or read one log with --this-node",
+                Vec::from_iter(reasons).join("; ")
+            );
+            return Err(CliError::request("incomplete", message));
+        }
+        let Some(gap) = self.gap else {
+            return Ok(());
+        };
+        let message = format!(
+            "the audit log has a gap in this period: {gap}. Restore its files if you have a copy, or choose a period \
+             without the gap with --from and --to"
+        );
+        Err(CliError::request("incomplete", message))
+    }
 }
 
 /// Formats a line for people.
@@ -244,18 +274,17 @@ async fn export(session: &mut Session, args: &AuditExportArgs) -> Result<(), Cli
         .query("first", Some("oldest"))
         .query("limit", Some(1_000));
     let mut cursor: Option<String> = None;
-    let mut missing = BTreeMap::new();
+    let mut omissions = Omissions::default();
     loop {
         let asked = request.clone().query("cursor", cursor);
-        let page: Page = search(session, asked, args.this_node).await?.data()?;
+        let mut page: Page = search(session, asked, args.this_node).await?.data()?;
         for line in &page.lines {
             session.out.json_lines(format!("{line}\n").as_bytes())?;
         }
-        warn(session, &page.warnings)?;
-        missing.extend(page.missing.into_iter().map(|member| (member.node_id, member)));
-        cursor = page.next_cursor;
+        cursor = page.next_cursor.take();
+        omissions.add(session, page)?;
         if cursor.is_none() {
-            return check_members(session, &Vec::from_iter(missing.into_values()));
+            return omissions.check(session);
         }
     }
 }
@@ -268,25 +297,15 @@ fn export_files(
 ) -> Result<(), CliError> {
     let directory = directory(dir, place.secret_file.as_slice())?;
     let (mut printed, filter) = (Ok(()), filter(wanted)?);
-    // The export has the lines that may match, but cannot show which files are missing.
-    let period = Filter {
-        from: filter.from,
-        upto: filter.upto,
-        ..Filter::default()
-    };
-    let first = directory.page(&period, true, 1, None);
-    warn(
-        session,
-        first
-            .map_err(|error| CliError::io(dir.display().to_string(), error))?
-            .warnings,
-    )?;
     let exported = directory.export(&filter, |chunk| {
         printed = session.out.json_lines(&chunk);
         printed.is_ok()
     });
-    exported.map_err(|error| CliError::io(dir.display().to_string(), error))?;
-    printed
+    let warnings = exported.map_err(|error| CliError::io(dir.display().to_string(), error))?;
+    printed?;
+    let mut omissions = Omissions::default();
+    omissions.warn(session, warnings)?;
+    omissions.check(session)
 }
 
 async fn verify(session: &mut Session, args: &AuditVerifyArgs) -> Result<(), CliError> {
