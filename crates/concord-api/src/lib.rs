@@ -30,6 +30,7 @@ mod record;
 #[cfg(feature = "schema")]
 mod schema;
 mod value;
+mod writer;
 
 mod kv;
 mod lease;
@@ -56,3 +57,4 @@ pub use self::txn::{
 };
 pub use self::value::{Format, ValueBody, present};
 pub use self::watch::{ChangesBody, EventBody, RemovalBody, WatchParams};
+pub use self::writer::write_json;
