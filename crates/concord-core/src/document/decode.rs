@@ -60,6 +60,7 @@ impl<'a> Walk<'a> {
         }
     }
 
+    #[inline]
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], DocumentError> {
         let rest = self.bytes.get(self.at..).unwrap_or_default();
         let (taken, _) = rest
@@ -81,15 +82,7 @@ impl<'a> Walk<'a> {
             0xc0 => Ok(S::null()),
             0xc2 => Ok(S::bool(false)),
             0xc3 => Ok(S::bool(true)),
-            0xcb => {
-                let value = f64::from_be_bytes(self.array()?);
-                let negative_zero = value == 0.0 && value.is_sign_negative();
-                let finite = Finite::new(value).filter(|_| !negative_zero);
-                finite.map(S::float).ok_or(DocumentError::Malformed {
-                    what: "float not canonical",
-                    offset: start,
-                })
-            }
+            0xcb => Ok(S::float(self.float(start)?)),
             0x00..=0x7f | 0xcc..=0xcf | 0xd0..=0xd3 | 0xe0..=0xff => {
                 Ok(S::integer(Integer(self.integer(marker, start)?)))
             }
@@ -102,6 +95,16 @@ impl<'a> Walk<'a> {
                 offset: start,
             }),
         }
+    }
+
+    pub(super) fn float(&mut self, start: usize) -> Result<Finite, DocumentError> {
+        let value = f64::from_be_bytes(self.array()?);
+        let negative_zero = value == 0.0 && value.is_sign_negative();
+        let finite = Finite::new(value).filter(|_| !negative_zero);
+        finite.ok_or(DocumentError::Malformed {
+            what: "float not canonical",
+            offset: start,
+        })
     }
 
     pub(super) fn integer(&mut self, marker: u8, start: usize) -> Result<i128, DocumentError> {
@@ -142,6 +145,7 @@ impl<'a> Walk<'a> {
         Ok(value)
     }
 
+    #[inline(always)]
     pub(super) fn count(
         &mut self,
         family: &Family,

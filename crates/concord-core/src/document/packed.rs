@@ -53,14 +53,24 @@ impl Head<'_> {
 }
 
 /// Returns the head of the first item in `bytes`, and the bytes after it.
+#[inline]
 pub fn head(bytes: &[u8]) -> Option<(Head<'_>, &[u8])> {
+    // Most items are short strings, because every name is one.
+    if let [marker @ 0xa0..=0xbf, rest @ ..] = bytes {
+        let (text, rest) = rest.split_at_checked(usize::from(marker & STRING.fix.1))?;
+        return Some((Head::String(text), rest));
+    }
+    any_head(bytes)
+}
+
+fn any_head(bytes: &[u8]) -> Option<(Head<'_>, &[u8])> {
     let mut walk = Walk { bytes, at: 0 };
     let [marker] = walk.array().ok()?;
     let head = match marker {
         0xc0 => Head::Null,
         0xc2 => Head::Bool(false),
         0xc3 => Head::Bool(true),
-        0xcb => Head::Float(Finite::new(f64::from_be_bytes(walk.array().ok()?))?),
+        0xcb => Head::Float(walk.float(0).ok()?),
         0x00..=0x7f | 0xcc..=0xcf | 0xd0..=0xd3 | 0xe0..=0xff => {
             Head::Integer(Integer(walk.integer(marker, 0).ok()?))
         }

@@ -6,9 +6,9 @@ use std::fmt;
 
 use concord_core::document::packed::{Head, head, skip};
 use concord_core::document::{Finite, validate};
-use concord_core::limits::VALUE_BYTES_MAX;
+use concord_core::limits::{DOCUMENT_DEPTH_MAX, VALUE_BYTES_MAX};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde::ser::Error as _;
+use serde::ser::{self, Error as _, SerializeMap as _};
 use serde::{Serialize, Serializer};
 
 use super::InvalidJson;
@@ -27,25 +27,81 @@ impl<'a> PackedJson<'a> {
 
 impl Serialize for PackedJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // This also bounds the depth of the recursion.
-        validate(self.0).map_err(S::Error::custom)?;
-        Next(Cell::new(self.0)).serialize(serializer)
+        let items = Items::new(self.0, true);
+        let written = items.serialize(serializer);
+        if written.is_err() || !items.rest.get().is_empty() {
+            // Only damage is worth a second walk, which names its cause and position.
+            validate(self.0).map_err(S::Error::custom)?;
+        }
+        written
     }
 }
 
 /// Returns the JSON text of bytes that this crate has put together. Their maps may be unsorted, or repeat a name.
 pub(crate) fn unchecked_json(bytes: &[u8]) -> serde_json::Result<String> {
-    serde_json::to_string(&Next(Cell::new(bytes)))
+    serde_json::to_string(&Items::new(bytes, false))
 }
 
 /// Serializes the next item, and moves behind it.
-struct Next<'a>(Cell<&'a [u8]>);
+struct Items<'a> {
+    rest: Cell<&'a [u8]>,
+    /// The lists and maps around the next item.
+    depth: Cell<usize>,
+    /// Whether the order of names and the depth must be those of a stored document.
+    is_canonical: bool,
+}
 
-impl Serialize for Next<'_> {
+impl<'a> Items<'a> {
+    const fn new(bytes: &'a [u8], is_canonical: bool) -> Self {
+        Self {
+            rest: Cell::new(bytes),
+            depth: Cell::new(0),
+            is_canonical,
+        }
+    }
+
+    #[inline(always)]
+    fn take<E: ser::Error>(&self) -> Result<Head<'a>, E> {
+        let (item, rest) = head(self.rest.get()).ok_or_else(|| E::custom("document cut short"))?;
+        self.rest.set(rest);
+        Ok(item)
+    }
+
+    /// Writes the content of a list or a map. This bounds the depth of the recursion.
+    fn nested<T, E: ser::Error>(&self, count: usize, write: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+        // A serializer may reserve memory for the count, which is false in a damaged value.
+        if count > self.rest.get().len() {
+            return Err(E::custom("document cut short"));
+        }
+        let depth = self.depth.get();
+        if self.is_canonical && depth >= DOCUMENT_DEPTH_MAX {
+            return Err(E::custom("document is too deep"));
+        }
+        self.depth.set(depth + 1);
+        let written = write();
+        self.depth.set(depth);
+        written
+    }
+
+    fn fields<S: Serializer>(&self, count: usize, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(count))?;
+        let mut last = None;
+        for _ in 0..count {
+            let Head::String(name) = self.take()? else {
+                return Err(S::Error::custom("field name is not a string"));
+            };
+            if self.is_canonical && last.replace(name) >= Some(name) {
+                return Err(S::Error::custom("field names not in order"));
+            }
+            map.serialize_entry(str::from_utf8(name).map_err(S::Error::custom)?, self)?;
+        }
+        map.end()
+    }
+}
+
+impl Serialize for Items<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (item, rest) = head(self.0.get()).ok_or_else(|| S::Error::custom("document cut short"))?;
-        self.0.set(rest);
-        match item {
+        match self.take()? {
             Head::Null => serializer.serialize_unit(),
             Head::Bool(flag) => serializer.serialize_bool(flag),
             Head::Integer(number) => match number.as_i64() {
@@ -53,11 +109,9 @@ impl Serialize for Next<'_> {
                 None => serializer.serialize_u64(number.as_u64().unwrap_or_default()),
             },
             Head::Float(number) => serializer.serialize_f64(number.get()),
-            Head::String(text) => {
-                serializer.serialize_str(std::str::from_utf8(text).map_err(S::Error::custom)?)
-            }
-            Head::List(count) => serializer.collect_seq((0..count).map(|_| self)),
-            Head::Map(count) => serializer.collect_map((0..count).map(|_| (self, self))),
+            Head::String(text) => serializer.serialize_str(str::from_utf8(text).map_err(S::Error::custom)?),
+            Head::List(count) => self.nested(count, || serializer.collect_seq((0..count).map(|_| self))),
+            Head::Map(count) => self.nested(count, || self.fields(count, serializer)),
             _ => Err(S::Error::custom("the document has an item that JSON cannot show")),
         }
     }
@@ -218,5 +272,28 @@ mod tests {
             assert_eq!(json, tree.as_ref().map(document_to_json), "{text:.80}");
         }
         assert!(serde_json::to_string(&PackedJson(&[0x91; 1_000])).is_err());
+    }
+
+    #[test]
+    fn exactly_the_bytes_of_a_valid_document_are_written() {
+        let check = |bytes: &[u8]| {
+            let written = serde_json::to_value(PackedJson(bytes)).map(drop);
+            let expected = validate(bytes).map_err(|error| error.to_string());
+            assert_eq!(written.map_err(|error| error.to_string()), expected, "{bytes:x?}");
+        };
+        let bytes = packed_from_json(r#"{"":0.0,"a":[200,-200,"é"],"b":{"c":null,"d":true}}"#).unwrap();
+        for position in 0..bytes.len() {
+            check(&bytes[..position]);
+            for byte in 0..=u8::MAX {
+                let mut damaged = bytes.clone();
+                damaged[position] = byte;
+                check(&damaged);
+            }
+        }
+        for depth in [DOCUMENT_DEPTH_MAX - 1, DOCUMENT_DEPTH_MAX] {
+            for innermost in [0x90, 0x80] {
+                check(&[vec![0x91; depth], vec![innermost]].concat());
+            }
+        }
     }
 }
