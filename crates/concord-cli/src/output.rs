@@ -7,6 +7,7 @@ use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 use std::sync::OnceLock;
 
 use comfy_table::{Table, presets};
+use concord_api::write_json;
 use concord_kv::Error;
 use futures::{Stream, StreamExt as _};
 use serde::Serialize;
@@ -53,7 +54,10 @@ impl Out {
 
     /// Prints a JSON value on one line.
     pub fn json(&mut self, value: &Value) -> Result<(), CliError> {
-        self.json_lines(format!("{value}\n").as_bytes())
+        let mut line = Vec::new();
+        write_json(&mut line, value).map_err(|error| CliError::request("corrupt", error.to_string()))?;
+        line.push(b'\n');
+        self.json_lines(&line)
     }
 
     /// Prints an answer as JSON on one line, with its fields in alphabetical order.

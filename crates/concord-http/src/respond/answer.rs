@@ -14,21 +14,34 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::spool::Spool;
 use crate::respond::tag::{Representation, etag};
 use axum::http::HeaderName;
-use concord_api::header;
+use concord_api::{header, write_json};
 use concord_kv::ErrorKind;
 
 /// The initial capacity for a response, so that a small response needs no second allocation.
 const SMALL_ANSWER_BYTES: usize = 256;
+/// An estimate of what an item of a list needs besides its key and its value.
+const ITEM_BYTES: usize = 128;
 
 /// Returns a successful response that shows `revision`.
 pub(crate) fn ok(data: impl Serialize, revision: Revision) -> ApiResult {
     ok_sized(data, revision, SMALL_ANSWER_BYTES)
 }
 
+/// Like [`ok`], for a list whose items have so many bytes of keys and values. A buffer that grows would copy them again.
+pub(crate) fn ok_list(
+    data: impl Serialize,
+    revision: Revision,
+    item_bytes: impl Iterator<Item = usize>,
+) -> ApiResult {
+    // Base64 and most documents grow by less than half.
+    let size_bytes: usize = item_bytes.map(|bytes| ITEM_BYTES + bytes + bytes / 2).sum();
+    ok_sized(data, revision, SMALL_ANSWER_BYTES + size_bytes)
+}
+
 /// Like [`ok`], with an estimate of the size of the response.
 pub(crate) fn ok_sized(data: impl Serialize, revision: Revision, size_bytes: usize) -> ApiResult {
     let mut body = Spool::with_capacity(size_bytes);
-    serde_json::to_writer(&mut body, &Ok::new(data)).map_err(|error| {
+    write_json(&mut body, &Ok::new(data)).map_err(|error| {
         ApiError::new(
             ErrorKind::Corrupt,
             format!("stored value cannot be returned: {error}"),

@@ -34,3 +34,10 @@ pub fn in_page(record: &Record, keys_only: bool, ttl_at: Option<Timestamp>) -> R
         None => body,
     }
 }
+
+/// Returns the bytes of the key and the value of each record.
+pub(crate) fn sizes(records: &[Record]) -> impl Iterator<Item = usize> {
+    records
+        .iter()
+        .map(|record| record.key.as_bytes().len() + record.bytes().len())
+}

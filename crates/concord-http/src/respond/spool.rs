@@ -33,13 +33,14 @@ impl Spool {
 
     #[inline]
     pub(crate) fn push(&mut self, bytes: &[u8]) {
-        if bytes.len() <= self.start.capacity() - self.start.len() && self.end.is_empty() {
+        if bytes.len() <= self.start.spare_capacity_mut().len() {
             self.start.extend_from_slice(bytes);
         } else {
             self.grow(bytes);
         }
     }
 
+    #[cold]
     fn grow(&mut self, bytes: &[u8]) {
         let length = self.start.len() + bytes.len();
         if self.end.is_empty() && length <= PLAIN_BYTES {
@@ -48,6 +49,8 @@ impl Spool {
             self.start.extend_from_slice(bytes);
             return;
         }
+        // Without spare capacity, the start takes no later bytes.
+        self.start = mem::take(&mut self.start).into_boxed_slice().into_vec();
         for part in bytes.chunks(PIECE_BYTES) {
             if self.end.len() + part.len() > PIECE_BYTES {
                 let text = mem::replace(&mut self.end, Vec::with_capacity(PIECE_BYTES));

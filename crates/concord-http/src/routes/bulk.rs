@@ -12,7 +12,7 @@ use concord_core::ids::LeaseId;
 use concord_core::limits::BATCH_ITEMS_MAX;
 use concord_core::reply::RequestPart;
 use concord_core::value::Value;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
@@ -21,7 +21,7 @@ use crate::extract::body::{self, Json};
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::{Nothing, Query};
-use crate::respond::answer::ok;
+use crate::respond::answer::{ok, ok_list};
 use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::record::of_entry;
 use crate::respond::value::value_of;
@@ -29,6 +29,7 @@ use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::stamps::{Stamps, with_stamps};
 use concord_kv::Error;
 use concord_kv::interface::batch_too_large;
+use concord_kv::read::Entry;
 use concord_kv::write::Item;
 
 /// Values to store.
@@ -193,6 +194,54 @@ pub(crate) struct BulkGetParams {
     revision: Option<u64>,
 }
 
+/// A [`BulkAnswer`] that borrows its keys and records.
+#[derive(Serialize)]
+struct BulkGetAnswer<'a> {
+    revision: u64,
+    results: &'a Entries<'a>,
+}
+
+/// The results of a bulk get. Each record gets its body only when it is written.
+struct Entries<'a> {
+    /// In the order of their keys, and each key once.
+    entries: Vec<(&'a str, Option<&'a Entry>)>,
+    /// The time from which the remaining time to live counts, if the request asks for it.
+    ttl_at: Option<Timestamp>,
+}
+
+impl<'a> Entries<'a> {
+    fn new(keys: &'a [String], found: &'a [Option<Entry>], ttl_at: Option<Timestamp>) -> Self {
+        let keys = keys.iter().map(String::as_str);
+        let mut entries: Vec<_> = keys.zip(found.iter().map(Option::as_ref)).collect();
+        entries.sort_unstable_by_key(|(key, _)| *key);
+        // All keys are read at one revision, so a repeated key has the same entry each time.
+        entries.dedup_by_key(|(key, _)| *key);
+        Self { entries, ttl_at }
+    }
+
+    /// Returns the bytes of each result: its value, and its key twice.
+    fn sizes(&self) -> impl Iterator<Item = usize> {
+        self.entries
+            .iter()
+            .map(|&(key, entry)| 2 * key.len() + entry.map_or(0, |entry| entry.bytes().len()))
+    }
+}
+
+impl Serialize for Entries<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.entries.iter().map(|&(key, entry)| {
+            let record = entry.map(|entry| {
+                let record = of_entry(key.as_bytes(), entry);
+                match self.ttl_at {
+                    Some(now) => record.with_ttl(entry.expires_at(), now),
+                    None => record,
+                }
+            });
+            (key, record)
+        }))
+    }
+}
+
 /// Reads many keys at one revision.
 ///
 /// The result of a key that does not exist is null.
@@ -216,21 +265,12 @@ pub(crate) async fn get_many(
         get = get.revision(past);
     }
     let found = get.await?;
-    let results = body.keys.iter().zip(found.iter()).map(|(key, entry)| {
-        let record = entry.as_ref().map(|entry| {
-            let record = of_entry(key.as_bytes(), entry);
-            match params.with_ttl {
-                true => record.with_ttl(entry.expires_at(), found.now),
-                false => record,
-            }
-        });
-        (key.clone(), record)
-    });
-    let answer = BulkAnswer {
+    let results = Entries::new(&body.keys, &found.data, params.with_ttl.then_some(found.now));
+    let answer = BulkGetAnswer {
         revision: found.revision.get(),
-        results: results.collect(),
+        results: &results,
     };
-    let response = ok(answer, found.revision)?;
+    let response = ok_list(answer, found.revision, results.sizes())?;
     if stamps == Stamps::Unwanted {
         return Ok(response);
     }
@@ -346,4 +386,17 @@ pub(crate) async fn touch_many(
         results: results.collect(),
     };
     ok(answer, touched.revision)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_are_in_the_order_of_their_keys_and_have_each_key_once() {
+        let keys = ["b", "ä", "a", "b"].map(str::to_owned);
+        let found = [None, None, None, None];
+        let json = serde_json::to_string(&Entries::new(&keys, &found, None)).unwrap();
+        assert_eq!(json, r#"{"a":null,"b":null,"ä":null}"#);
+    }
 }

@@ -21,9 +21,9 @@ use crate::extract::body::Json;
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::{Nothing, Query};
-use crate::respond::answer::ok;
+use crate::respond::answer::{ok, ok_list};
 use crate::respond::error::{ApiError, ApiResult};
-use crate::respond::record::in_page;
+use crate::respond::record::{in_page, sizes};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::scan::limit;
 use concord_core::limits::INDEX_FIELDS_MAX;
@@ -430,7 +430,7 @@ pub(crate) async fn lookup(
         next_cursor: page.cursor.as_ref().map(ToString::to_string),
         revision: page.revision.get(),
     };
-    ok(answer, page.revision)
+    ok_list(answer, page.revision, sizes(&page.records))
 }
 
 fn within<'a>(mut lookup: Lookup<'a>, params: &LookupParams) -> ApiResult<Lookup<'a>> {

@@ -16,9 +16,9 @@ use crate::extract::body::Json;
 use crate::extract::condition::{NoConditions, bindings};
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::{Nothing, Query};
-use crate::respond::answer::ok;
+use crate::respond::answer::{ok, ok_list};
 use crate::respond::error::{ApiError, ApiResult};
-use crate::respond::record::in_page;
+use crate::respond::record::{in_page, sizes};
 use crate::routes::docs::WriteRefusals;
 use concord_kv::Error;
 use concord_kv::query::{Query as Selection, QueryPage};
@@ -230,7 +230,8 @@ pub(crate) async fn query(
         Verb::Where | Verb::Keys => {
             let keys_only = verb == Verb::Keys;
             let page = if keys_only { query.keys() } else { query.pairs() }.await?;
-            ok(QueryAnswer::page(&page, keys_only, body.with_ttl), page.revision)
+            let answer = QueryAnswer::page(&page, keys_only, body.with_ttl);
+            ok_list(answer, page.revision, sizes(&page.records))
         }
         Verb::Count => {
             let found = query.count().await?;

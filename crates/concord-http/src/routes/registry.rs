@@ -13,7 +13,7 @@ use crate::extract::body::{self, Json};
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::{NoQuery, Nothing, Query};
-use crate::respond::answer::ok;
+use crate::respond::answer::{ok, ok_list};
 use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::sse;
 use crate::respond::value::value_of;
@@ -218,7 +218,10 @@ pub(crate) async fn instances(
 ) -> ApiResult {
     let registry = app.concord.registry().plan(app.plan(&common)?);
     let (instances, revision) = registry.instances_with_revision(service).await?;
-    ok(InstancesBody::new(&instances), revision)
+    let sizes = instances
+        .iter()
+        .map(|one| one.instance.len() + one.value.bytes().len());
+    ok_list(InstancesBody::new(&instances), revision, sizes)
 }
 
 /// Streams the instances of a service.

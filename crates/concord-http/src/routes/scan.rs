@@ -6,9 +6,9 @@ use concord_query::Cursor;
 
 use crate::extract::app::{App, ReadParams, TimeParams};
 use crate::extract::params::Query;
-use crate::respond::answer::ok;
+use crate::respond::answer::ok_list;
 use crate::respond::error::{ApiError, ApiResult};
-use crate::respond::record::in_page;
+use crate::respond::record::{in_page, sizes};
 use crate::routes::changes::past;
 use crate::routes::docs::ReadRefusals;
 use concord_kv::Error;
@@ -66,7 +66,7 @@ pub(crate) async fn scan(
         next_cursor: page.cursor.as_ref().map(ToString::to_string),
         revision: page.revision.get(),
     };
-    ok(answer, page.revision)
+    ok_list(answer, page.revision, sizes(&page.records))
 }
 
 fn within<'a>(scan: Scan<'a>, params: &ScanParams) -> ApiResult<Scan<'a>> {
