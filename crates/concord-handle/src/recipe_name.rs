@@ -141,7 +141,7 @@ impl Place {
 
     /// Returns the prefix that only the keys of this name have.
     pub fn prefix(&self) -> String {
-        format!("{}#", self.stem)
+        [self.stem.as_str(), "#"].concat()
     }
 
     /// Returns the key of the client with this lease, and with this role if the recipe has several.

@@ -7,11 +7,10 @@ use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::record::Record;
 use concord_core::value::Value;
 use concord_core::view::ChangeKind;
-use futures::stream::TryStreamExt as _;
 
 use super::name::{Place, root_of};
 use crate::concord::background::is_history_lost;
-use crate::concord::{Concord, Watch};
+use crate::concord::{Concord, Page, Watch};
 use crate::error::{Error, ErrorKind};
 use crate::watch::Watcher;
 
@@ -99,39 +98,53 @@ pub(crate) enum Freshness {
     Asked(ReadPlan),
 }
 
+/// Reads all keys of a name at one revision, in the order of the keys.
+async fn read_keys(concord: &Concord, place: &Place, fresh: Freshness) -> Result<Page, Error> {
+    let scan = concord.scan().prefix(place.prefix());
+    let scan = match fresh {
+        Freshness::Now => scan,
+        Freshness::Since(revision) => scan.consistency(ReadConsistency::Eventual).min_revision(revision),
+        Freshness::At(revision) => scan
+            .consistency(ReadConsistency::Eventual)
+            .revision(revision)
+            .min_revision(revision),
+        Freshness::Asked(plan) => scan.plan(plan),
+    };
+    scan.all().await
+}
+
+/// Reads the keys of a name for a caller that asks who is there. Reads leave out keys that the caller may not read,
+/// so a held name could appear free.
+pub(super) async fn seen_keys(concord: &Concord, place: &Place, plan: ReadPlan) -> Result<Page, Error> {
+    let page = read_keys(concord, place, Freshness::Asked(plan)).await;
+    let shows_nobody = match &page {
+        Ok(page) => page.records.is_empty(),
+        // The error of the check names the recipe and the right that it needs.
+        Err(error) => error.kind() == ErrorKind::Forbidden,
+    };
+    if shows_nobody {
+        check_sight(concord, place).await?;
+    }
+    page
+}
+
 impl Line {
-    pub(crate) async fn read(concord: &Concord, place: &Place, fresh: Freshness) -> Result<Self, Error> {
-        let scan = concord.scan().prefix(place.prefix());
-        let scan = match fresh {
-            Freshness::Now => scan,
-            Freshness::Since(revision) => scan.consistency(ReadConsistency::Eventual).min_revision(revision),
-            Freshness::At(revision) => scan
-                .consistency(ReadConsistency::Eventual)
-                .revision(revision)
-                .min_revision(revision),
-            Freshness::Asked(plan) => scan.plan(plan),
-        };
-        let pages: Vec<_> = scan.pages().try_collect().await?;
-        let revision = pages.first().map_or(Revision::EMPTY, |page| page.revision);
-        let records = pages.into_iter().flat_map(|page| page.records);
-        let mut holders: Vec<Holder> = records.map(Holder::new).collect();
+    fn new(page: Page) -> Self {
+        let mut holders: Vec<Holder> = page.records.into_iter().map(Holder::new).collect();
         holders.sort_by_key(|holder| holder.token);
-        Ok(Self { holders, revision })
+        Self {
+            holders,
+            revision: page.revision,
+        }
     }
 
-    /// Reads the state for a caller that asks who is there. Reads leave out keys that the caller may not read,
-    /// so a held name could appear free.
+    pub(crate) async fn read(concord: &Concord, place: &Place, fresh: Freshness) -> Result<Self, Error> {
+        read_keys(concord, place, fresh).await.map(Self::new)
+    }
+
+    /// Reads the queue for a caller that asks who is there: see [`seen_keys`].
     pub(super) async fn seen(concord: &Concord, place: &Place, plan: ReadPlan) -> Result<Self, Error> {
-        let line = Self::read(concord, place, Freshness::Asked(plan)).await;
-        let shows_nobody = match &line {
-            Ok(line) => line.holders.is_empty(),
-            // The error of the check names the recipe and the right that it needs.
-            Err(error) => error.kind() == ErrorKind::Forbidden,
-        };
-        if shows_nobody {
-            check_sight(concord, place).await?;
-        }
-        line
+        seen_keys(concord, place, plan).await.map(Self::new)
     }
 
     pub fn into_first(self) -> Option<Holder> {

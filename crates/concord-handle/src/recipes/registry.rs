@@ -24,7 +24,7 @@ pub use self::registrar::Registrar;
 use self::registrar::{Listing, abandon};
 use super::Observation;
 use super::guard::Fence;
-use super::line::{Holder, Line};
+use super::line::{Holder, seen_keys};
 use super::name::{Home, Kind, Place, check_name};
 use super::observer::{self, Holders};
 use crate::concord::new_lease::NewLease;
@@ -84,12 +84,13 @@ pub struct Instance {
 }
 
 impl Instance {
-    fn new(holder: &Holder) -> Option<Self> {
-        let key = std::str::from_utf8(holder.key.as_bytes()).ok()?;
-        let (_, instance) = key.rsplit_once('#')?;
+    fn new(holder: Holder) -> Option<Self> {
+        let key = holder.key.as_str()?;
+        // For a short name, this takes a fraction of the time of `rsplit_once`.
+        let mark = key.bytes().rposition(|byte| byte == b'#')?;
         Some(Self {
-            instance: instance.to_owned(),
-            value: holder.value.clone(),
+            instance: key.get(mark + 1..)?.to_owned(),
+            value: holder.value,
             lease: holder.lease,
             token: holder.token,
         })
@@ -97,7 +98,7 @@ impl Instance {
 
     /// Returns the instances of a service, in the order of their names.
     fn all(holders: &Holders) -> Vec<Self> {
-        holders.values().filter_map(Self::new).collect()
+        holders.values().cloned().filter_map(Self::new).collect()
     }
 }
 
@@ -150,10 +151,17 @@ impl Registry {
         service: impl Into<String>,
     ) -> Result<(Vec<Instance>, Revision), Error> {
         let place = Place::new(Kind::Service, service)?;
-        let line = Line::seen(&self.concord, &place, self.plan).await?;
-        let mut instances: Vec<_> = line.holders.iter().filter_map(Instance::new).collect();
-        instances.sort_by(|one, other| one.instance.cmp(&other.instance));
-        Ok((instances, line.revision))
+        let page = seen_keys(&self.concord, &place, self.plan).await?;
+        let mut instances = Vec::with_capacity(page.records.len());
+        instances.extend(
+            page.records
+                .into_iter()
+                .map(Holder::new)
+                .filter_map(Instance::new),
+        );
+        // This only confirms the order of the scan, unless a client has written a key with a further `#`.
+        instances.sort_by(|one, other| (&one.instance, one.token).cmp(&(&other.instance, other.token)));
+        Ok((instances, page.revision))
     }
 
     /// Returns a stream of the instances of a service: the current list, and a new one after each change. In a burst

@@ -62,3 +62,18 @@ async fn an_instance_is_deregistered_although_that_was_cancelled() {
     gone.expect("the instance is still registered");
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn instances_have_the_order_of_their_names_and_not_of_their_keys_or_tokens() {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    for (rest, value) in [("c", "4"), ("z#b", "2"), ("b", "3"), ("a", "1")] {
+        db.put(format!("service:web#{rest}"), value).await.unwrap();
+    }
+    let instances = db.registry().instances("web").await.unwrap();
+    let found: Vec<_> = instances
+        .iter()
+        .map(|one| (one.instance.as_str(), one.value.as_text().unwrap()))
+        .collect();
+    assert_eq!(found, [("a", "1"), ("b", "2"), ("b", "3"), ("c", "4")]);
+    db.shutdown().await.unwrap();
+}
