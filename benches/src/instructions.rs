@@ -6,8 +6,10 @@
 //!
 //! The client is not counted. Timers keep running while valgrind slows the nodes, so a busy machine raises the counts.
 
+mod call;
 mod callgrind;
 mod jobs;
+mod lists;
 mod profile;
 
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -20,6 +22,7 @@ use futures::future::try_join_all;
 
 use self::callgrind::Callgrind;
 use self::jobs::Worker;
+use self::lists::{List, Reader};
 use self::profile::Counts;
 use crate::compare::cluster::Cluster;
 use crate::compare::program::Program;
@@ -56,7 +59,7 @@ pub struct InstructionsOptions {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "http,task,job,cluster"
+        default_value = "http,task,job,cluster,texts,documents,bulk,instances,few"
     )]
     only: Vec<Operation>,
     /// The program `concord`, unless it is beside this program or on PATH.
@@ -84,6 +87,16 @@ enum Operation {
     Job,
     /// A put among 64 callers over gRPC, on three nodes together.
     Cluster,
+    /// A scan of 100 texts over HTTP.
+    Texts,
+    /// A scan of 100 documents over HTTP.
+    Documents,
+    /// A bulk get of 100 texts over HTTP.
+    Bulk,
+    /// A lookup of a service with 100 instances over HTTP.
+    Instances,
+    /// A lookup of a service with 3 instances over HTTP.
+    Few,
 }
 
 impl Operation {
@@ -94,6 +107,11 @@ impl Operation {
             Self::Task => ("task", 1, 1_000),
             Self::Job => ("job", 1, 200),
             Self::Cluster => ("cluster", 64, 40),
+            Self::Texts => ("texts", 1, 200),
+            Self::Documents => ("documents", 1, 200),
+            Self::Bulk => ("bulk", 1, 200),
+            Self::Instances => ("instances", 1, 200),
+            Self::Few => ("few", 1, 1_000),
         }
     }
 }
@@ -129,6 +147,11 @@ async fn count(
     let (_, callers, repeats) = operation.plan();
     let start = async |nodes| start(nodes, options, directory, callgrind).await;
     match operation {
+        Operation::Texts => count_list(List::Texts, start(1).await?.0, repeats, callgrind).await,
+        Operation::Documents => count_list(List::Documents, start(1).await?.0, repeats, callgrind).await,
+        Operation::Bulk => count_list(List::Bulk, start(1).await?.0, repeats, callgrind).await,
+        Operation::Instances => count_list(List::Instances(100), start(1).await?.0, repeats, callgrind).await,
+        Operation::Few => count_list(List::Instances(3), start(1).await?.0, repeats, callgrind).await,
         Operation::Task => count_task(options, directory, callgrind, repeats).await,
         Operation::Http => {
             let (cluster, _) = start(1).await?;
@@ -194,6 +217,17 @@ async fn count_puts(
         try_join_all(each).await.map(drop)
     };
     callgrind.count(&cluster.process_ids(), repeats, puts).await
+}
+
+async fn count_list(
+    list: List,
+    cluster: Cluster,
+    repeats: u64,
+    callgrind: &Callgrind,
+) -> Result<Counts, String> {
+    let mut reader = Reader::start(cluster.http.first().ok_or("no node")?, list).await?;
+    let reads = async |count| reader.run(count).await;
+    callgrind.count(&cluster.process_ids(), repeats, reads).await
 }
 
 async fn count_task(

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::call::call;
 use crate::load::wire::Wire;
 
 const QUEUE: &str = "queues/counted";
@@ -42,18 +43,5 @@ impl Worker {
 }
 
 async fn post(wire: &mut Wire, path: &str, body: &Value) -> Result<Value, String> {
-    let body = body.to_string();
-    let request = format!(
-        "POST /api/v1/{path} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        wire.endpoint(),
-        body.len()
-    );
-    let (status, answer) = wire.exchange(request.as_bytes()).await?;
-    if !(200..300).contains(&status) {
-        return Err(format!(
-            "{path}: status {status}: {}",
-            String::from_utf8_lossy(answer)
-        ));
-    }
-    serde_json::from_slice(answer).map_err(|error| format!("{path}: wrong answer: {error}"))
+    call(wire, "POST", path, Some(body)).await
 }
