@@ -30,6 +30,8 @@ pub(super) struct Subject {
 enum DriverKind {
     Handle,
     Http,
+    /// Only for watchers, which share connections as those of gRPC do.
+    Http2,
     Grpc,
     Redis,
     Pipelined,
@@ -71,6 +73,7 @@ impl Subject {
             StoreKind::Concord => vec![
                 subject("Concord, Rust handle", DriverKind::Handle, &http),
                 subject("Concord, HTTP", DriverKind::Http, &http),
+                subject("Concord, HTTP/2", DriverKind::Http2, &http),
                 subject("Concord, etcd port", DriverKind::Grpc, &clients),
             ],
             StoreKind::Etcd => vec![subject(&title, DriverKind::Grpc, &clients)],
@@ -106,6 +109,11 @@ impl Subject {
         }
         let outcome = match self.driver {
             DriverKind::Http => run_or_watch(Http::new(endpoints, fresh), keys, options, operation).await,
+            DriverKind::Http2 if options.workload != Workload::Watch => return Ok(None),
+            DriverKind::Http2 => {
+                let driver = Http::new(endpoints, fresh).with_shared_watch_connections();
+                run_or_watch(driver, keys, options, operation).await
+            }
             DriverKind::Grpc => run_or_watch(Grpc::new(endpoints, fresh), keys, options, operation).await,
             _ if options.workload == Workload::Watch => return Ok(None),
             DriverKind::Handle => run(&Embedded::connect(&endpoints, fresh)?, keys, options, callers).await,

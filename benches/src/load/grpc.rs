@@ -45,6 +45,11 @@ impl Grpc {
             connections: Arc::default(),
         }
     }
+
+    /// Returns the connection that this watcher shares with others.
+    pub(super) async fn connection(&self, watcher: usize) -> Result<Connection, String> {
+        self.session(watcher).await?.connection().await
+    }
 }
 
 /// An HTTP/2 connection. A general client would cost as much as the servers that are measured with it.
@@ -77,6 +82,22 @@ impl Connection {
             requests,
             origin: format!("http://{endpoint}"),
         })
+    }
+
+    /// Sends a plain `GET`, and returns the body of its successful answer.
+    pub(super) async fn get(&self, path: &str) -> Result<RecvStream, String> {
+        let request = Request::get(format!("{}{path}", self.origin))
+            .version(Version::HTTP_2)
+            .body(())
+            .map_err(|error| format!("{path}: {error}"))?;
+        let broken = |error: h2::Error| format!("connection: {error}");
+        let mut requests = self.requests.clone().ready().await.map_err(broken)?;
+        let (response, _) = requests.send_request(request, true).map_err(broken)?;
+        let response = response.await.map_err(broken)?;
+        if response.status() != StatusCode::OK {
+            return Err(format!("HTTP status {}", response.status()));
+        }
+        Ok(response.into_body())
     }
 
     /// Begins a call with its first message.
@@ -292,7 +313,7 @@ fn key(keys: &KeySpace, number: usize) -> Bytes {
     Bytes::copy_from_slice(keys.key(number).as_bytes())
 }
 
-/// A watch on a connection of its own.
+/// A watch on a shared connection.
 #[derive(Debug)]
 pub struct GrpcWatcher {
     responses: Responses,
@@ -304,7 +325,7 @@ impl Watch for Grpc {
     type Watcher = GrpcWatcher;
 
     async fn watcher(&self, caller: usize, keys: &KeySpace, number: usize) -> Result<GrpcWatcher, String> {
-        let connection = self.session(caller).await?.connection().await?;
+        let connection = self.connection(caller).await?;
         let create = messages::WatchCreate {
             key: key(keys, number),
         };

@@ -5,8 +5,10 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use h2::RecvStream;
 
 use super::driver::{Driver, Session, Watch, Watcher};
+use super::grpc::Grpc;
 use super::keys::KeySpace;
 use super::options::Consistency;
 use super::wire::{Wire, find};
@@ -16,6 +18,8 @@ use super::wire::{Wire, find};
 pub struct Http {
     endpoints: Vec<String>,
     consistency: Consistency,
+    /// The connections over HTTP/2, if watchers share them.
+    shared: Option<Grpc>,
 }
 
 impl Http {
@@ -24,7 +28,15 @@ impl Http {
         Self {
             endpoints,
             consistency,
+            shared: None,
         }
+    }
+
+    /// Lets watchers use HTTP/2, with as many on each connection as over gRPC.
+    #[must_use]
+    pub fn with_shared_watch_connections(mut self) -> Self {
+        self.shared = Some(Grpc::new(self.endpoints.clone(), self.consistency));
+        self
     }
 }
 
@@ -132,10 +144,36 @@ impl HttpSession {
     }
 }
 
-/// A stream of server-sent events, on a connection of its own.
+/// Where the events of a watcher arrive.
+#[derive(Debug)]
+enum Source {
+    /// A connection of its own, over HTTP/1.1.
+    Own(Wire),
+    /// A stream of HTTP/2.
+    Shared(RecvStream),
+}
+
+impl Source {
+    /// Appends the next part of the answer.
+    async fn receive(&mut self, text: &mut Vec<u8>) -> Result<(), String> {
+        match self {
+            Self::Own(wire) => text.extend(wire.chunk().await?),
+            Self::Shared(body) => {
+                let broken = |error: h2::Error| format!("connection: {error}");
+                let data = body.data().await.ok_or("the server ended the stream")?;
+                let data = data.map_err(broken)?;
+                body.flow_control().release_capacity(data.len()).map_err(broken)?;
+                text.extend_from_slice(&data);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A stream of server-sent events.
 #[derive(Debug)]
 pub struct HttpWatcher {
-    wire: Wire,
+    source: Source,
     /// Received, and not yet returned.
     text: Vec<u8>,
 }
@@ -144,14 +182,24 @@ impl Watch for Http {
     type Watcher = HttpWatcher;
 
     async fn watcher(&self, caller: usize, keys: &KeySpace, number: usize) -> Result<HttpWatcher, String> {
-        let endpoint = endpoint_of(&self.endpoints, caller)?;
+        let path = format!("/api/v1/watch?key={}", keys.key(number));
+        let source = match &self.shared {
+            Some(shared) => {
+                let connection = shared.connection(caller).await?;
+                Source::Shared(connection.get(&path).await?)
+            }
+            None => {
+                let endpoint = endpoint_of(&self.endpoints, caller)?;
+                let request = format!("GET {path} HTTP/1.1\r\nHost: {endpoint}\r\n\r\n");
+                let mut wire = Wire::new(endpoint);
+                wire.open(request.as_bytes()).await?;
+                Source::Own(wire)
+            }
+        };
         let mut watcher = HttpWatcher {
-            wire: Wire::new(endpoint),
+            source,
             text: Vec::new(),
         };
-        let key = keys.key(number);
-        let request = format!("GET /api/v1/watch?key={key} HTTP/1.1\r\nHost: {endpoint}\r\n\r\n");
-        watcher.wire.open(request.as_bytes()).await?;
         // The first event shows where the stream begins.
         watcher.event().await?;
         Ok(watcher)
@@ -165,7 +213,7 @@ impl HttpWatcher {
                 let rest = self.text.split_off(end + 2);
                 return Ok(std::mem::replace(&mut self.text, rest));
             }
-            self.text.extend(self.wire.chunk().await?);
+            self.source.receive(&mut self.text).await?;
         }
     }
 }

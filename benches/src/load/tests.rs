@@ -64,6 +64,9 @@ async fn node_is_loaded_by_each_interface() {
     let http = vec![node.http_address().unwrap().to_string()];
     let etcd = vec![node.etcd_address().unwrap().to_string()];
     serves(Http::new(http.clone(), Consistency::Leader)).await;
+    let shared = Http::new(http.clone(), Consistency::Leader).with_shared_watch_connections();
+    let row = measure(&FanOut::new(shared, keys(), 12), &options(Workload::Watch)).await;
+    assert!(row.is_clean(), "{:?}", row.outcome);
     let handle = Embedded::connect(&http, Consistency::Leader).unwrap();
     for workload in [Workload::Put, Workload::Get] {
         let row = measure(&handle, &options(workload)).await;
