@@ -7,11 +7,11 @@ pub mod compare;
 #[cfg(feature = "generator")]
 pub mod far;
 #[cfg(feature = "generator")]
+pub mod features;
+#[cfg(feature = "generator")]
 pub mod instructions;
 #[cfg(feature = "generator")]
 pub mod load;
-#[cfg(feature = "generator")]
-pub mod local;
 #[cfg(feature = "generator")]
 pub mod past;
 #[cfg(feature = "generator")]

@@ -1,5 +1,6 @@
 //! `bench`: the criterion benches, in release; the load generator, as `bench load`; the comparison with other stores, as
-//! `bench compare` and `bench capacity`; and counts of instructions, as `bench instructions`.
+//! `bench compare` and `bench capacity`; the cost of each operation, as `bench features`; and counts of
+//! instructions, as `bench instructions`.
 //!
 //! Further arguments go to criterion (a filter, for example) or to the load generator. The measured times are only
 //! reported, because they vary too much on shared processors. Only the counts of instructions are checked.
@@ -23,7 +24,7 @@ pub(crate) const GENERATOR: &str = "--features=generator";
 /// The `bench` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     match args
-        .subcommand(&["load", "compare", "capacity", "instructions"])
+        .subcommand(&["load", "compare", "capacity", "features", "instructions"])
         .as_deref()
     {
         Some("load") => {
@@ -36,6 +37,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         }
         Some("compare") => compare(args),
         Some("capacity") => continue_as(generator("capacity", &[])?, args),
+        Some("features") => features(args),
         Some(_) if args.flag("--release") => {
             continue_as(generator("instructions", &["concord-task-puts"])?, args)
         }
@@ -80,8 +82,30 @@ fn compare(mut args: Args) -> Result<(), Failure> {
     continue_as(program, args)
 }
 
-/// Builds the server, the load generator and further programs, and returns this command of the load generator.
+/// The `bench features` command. With `--program`, it builds nothing.
+fn features(mut args: Args) -> Result<(), Failure> {
+    let program = match args.file("--program")? {
+        Some(program) => program,
+        None => build_generator(&[])?.with_file_name("concord"),
+    };
+    let mut driver = Command::new(python::tools("bench")?.join("python"));
+    driver
+        .env("PYTHONPATH", shell::root().join("python/src"))
+        .arg(shell::root().join("benches/python/features"))
+        .arg("--program")
+        .arg(program);
+    continue_as(driver, args)
+}
+
+/// Builds the programs, and returns this command of the load generator. It finds `concord` beside itself.
 fn generator(command: &str, programs: &[&str]) -> Result<Command, Failure> {
+    let mut program = Command::new(build_generator(programs)?);
+    program.arg(command);
+    Ok(program)
+}
+
+/// Builds the server, the load generator and further programs, and returns the path of the load generator.
+fn build_generator(programs: &[&str]) -> Result<PathBuf, Failure> {
     // In one build, so that both use the same features of their dependencies.
     let mut build = shell::cargo(&["build", "--locked", "--release", "--package", "concord-server"]);
     build
@@ -98,12 +122,8 @@ fn generator(command: &str, programs: &[&str]) -> Result<Command, Failure> {
         .args(["--message-format", "json-render-diagnostics"]);
     shell::say("Building the release. The first time takes minutes.");
     let messages = shell::output(build.stderr(Stdio::inherit()))?;
-    let program =
-        executable(&messages, "concord-bench").ok_or("cargo did not report the path of concord-bench")?;
-    // The load generator finds `concord` beside itself.
-    let mut program = Command::new(program);
-    program.arg(command);
-    Ok(program)
+    executable(&messages, "concord-bench")
+        .ok_or_else(|| "cargo did not report the path of concord-bench".to_owned())
 }
 
 /// Replaces this process, so that signals reach the program and it can end the stores.

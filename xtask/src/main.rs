@@ -99,6 +99,8 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   bench compare --sync-delay MS ...
                             any of these on a simulated slower disk: each sync takes so much longer
   bench capacity ARGS       memory, disk and restart of large stores, beside etcd; `bench capacity --help`
+  bench features [--program PATH] ARGS
+                            the processor time of each operation, in a plain and a lived-in store
   bench instructions [--update]
                             counts of instructions, against the committed ones
   bench instructions --release ARGS

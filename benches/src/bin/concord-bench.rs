@@ -16,6 +16,7 @@ use clap::Parser;
 use concord_benches::capacity::{CapacityOptions, capacity};
 use concord_benches::compare::{CompareOptions, compare};
 use concord_benches::far::{FarOptions, far};
+use concord_benches::features::{FeaturesOptions, features};
 use concord_benches::instructions::{InstructionsOptions, instructions};
 use concord_benches::load::constant::Constant;
 use concord_benches::load::driver::{Driver, Nothing, Watch};
@@ -27,7 +28,6 @@ use concord_benches::load::http::Http;
 use concord_benches::load::pipelined::Pipelined;
 use concord_benches::load::redis::Redis;
 use concord_benches::load::{DriverKind, KeySpace, Options, Report, Row, Workload, constant, preload, run};
-use concord_benches::local::{self, LocalOptions};
 use concord_benches::past::{PastOptions, past};
 
 /// As in the server's binary: the embedded driver is measured with what Concord ships with.
@@ -45,12 +45,9 @@ fn main() -> ExitCode {
             print!("{table}");
             true
         })
-    } else if words.get(1).is_some_and(|word| word == "local") {
+    } else if words.get(1).is_some_and(|word| word == "features") {
         words.remove(1);
-        block_on(0, local::measure(&LocalOptions::parse_from(words))).map(|table| {
-            print!("{table}");
-            true
-        })
+        run_features(&FeaturesOptions::parse_from(words))
     } else if words.get(1).is_some_and(|word| word == "past") {
         words.remove(1);
         let options = PastOptions::parse_from(words);
@@ -98,6 +95,14 @@ fn compare_stores(options: &CompareOptions) -> Result<bool, String> {
         eprintln!("concord-bench: {error}");
     }
     Ok(comparison.errors.is_empty())
+}
+
+/// The driver judges the cases, so only a failure of this program counts here.
+fn run_features(options: &FeaturesOptions) -> Result<bool, String> {
+    block_on(0, async {
+        let ended = features(options, &|line| println!("{line}")).await;
+        ended.map(|()| true).map_err(|error| error.to_string())
+    })
 }
 
 /// Returns whether every part succeeded.
