@@ -45,7 +45,7 @@ pub(crate) const HOME: &str = "USERPROFILE";
 pub(crate) async fn replace_process(command: Command) -> io::Result<Outcome> {
     // The command gets the events of the console too, and decides whether it ends.
     let _signals = Signals::listen()?;
-    let mut job = Job::spawn(command, crate::output::note).await?;
+    let mut job = Job::spawn(command, |_| ()).await?;
     Ok(job.exited().await)
 }
 
