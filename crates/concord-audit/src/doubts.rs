@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::filter::Doubt;
-use super::gaps::LOST_LINES;
+
+/// Marks a gap: see `is_gap_warning`.
+pub(super) const LOST_LINES: &str = "the node has lost lines";
 
 /// For each kind of doubt: the number of its lines, and their earliest and latest time.
 #[derive(Debug, Default)]

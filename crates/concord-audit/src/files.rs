@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::backward::Backward;
 use super::chain::Hash;
 use super::line::Summary;
-use super::read::Backward;
 use crate::limits::{AUDIT_LINE_BYTES_MAX, AUDIT_NUMBER_MAX};
 
 const HEAD: &str = "head.json";
@@ -62,6 +62,15 @@ pub(super) fn list(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
         }
     }
     Ok(found)
+}
+
+/// Returns `None` if the file was removed by the retention limits.
+pub(super) fn open(path: &Path) -> io::Result<Option<fs::File>> {
+    match fs::File::open(path) {
+        Ok(file) => Ok(Some(file)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Creates the directory for this user only, and locks it for this process.
@@ -163,7 +172,7 @@ pub(super) fn header_of(file: &fs::File) -> io::Result<Option<HeaderLine>> {
 /// Returns the header of a file, and its last whole line unless that is damaged. `None` if the file is gone or has no
 /// header.
 pub(super) fn read_both_ends(path: &Path) -> io::Result<Option<(HeaderLine, Option<Summary>)>> {
-    let Some(file) = super::read::open(path)? else {
+    let Some(file) = open(path)? else {
         return Ok(None);
     };
     let Some(header) = header_of(&file)? else {

@@ -9,6 +9,7 @@ use std::path::Path;
 use concord_core::plural::counted;
 
 use super::chain::Hash;
+use super::doubts::LOST_LINES;
 use super::files;
 use super::filter::Filter;
 use super::line::Summary;
@@ -19,7 +20,6 @@ const GAPS_NAMED_MAX: usize = 5;
 /// A period that begins this much later than now has a wrong unit, and not only a wrong clock.
 const FUTURE_MICROS: u64 = 86_400 * 1_000_000;
 
-pub(super) const LOST_LINES: &str = "the node has lost lines";
 const NO_FILE: &str = "the directory has no file of an audit log";
 
 /// Returns whether a warning of a search says that lines of its period are missing from the log.

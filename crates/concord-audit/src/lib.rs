@@ -12,6 +12,7 @@
 //! `docs/adr/0019-audit-hash-chain.md`. Authorization is in `concord-auth`, and each interface
 //! presents the log in its own way.
 
+mod backward;
 mod body;
 mod chain;
 mod config;

@@ -13,7 +13,6 @@ use concord_auth::Place;
 
 use super::body::Event;
 use super::chain::{HASH_CHARS, Hash, Keys, NameHash, Seal, hex_digits};
-use super::read::Lines;
 use super::time::{Moment, Stamp};
 use crate::limits::{AUDIT_BOUND_BYTES_MAX, AUDIT_NUMBER_MAX};
 use concord_core::error::Detail;
@@ -365,6 +364,12 @@ impl<'a> Sealed<'a> {
     }
 }
 
+/// Returns the time in a line, as text.
+pub(super) fn time_of(line: &str) -> Option<&str> {
+    let (_, rest) = line.split_once("\"time\":\"")?;
+    rest.split_once('"').map(|(time, _)| time)
+}
+
 /// The fields from which a search learns the period of a file, and which lines are missing.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Summary {
@@ -384,7 +389,7 @@ impl Summary {
         Some(Self {
             seq: sealed.seq,
             hash: sealed.hash,
-            time: Moment::parse(Lines::time_of(fields)?)?.first,
+            time: Moment::parse(time_of(fields)?)?.first,
             is_lost: fields.starts_with("\"kind\":\"lost\","),
         })
     }

@@ -9,8 +9,8 @@ use std::path::Path;
 use super::chain::Keys;
 use super::doubts::Doubts;
 use super::filter::{Doubt, Filter, Match};
-use super::line::Summary;
-use super::{files, period, read, time};
+use super::line::{Summary, time_of};
+use super::{files, period, time};
 
 /// The state of one search or export.
 pub(super) struct Selection<'a> {
@@ -39,7 +39,7 @@ impl<'a> Selection<'a> {
         if period::is_before(path, self.filter)? {
             return Ok(None);
         }
-        let Some(mut file) = read::open(path)? else {
+        let Some(mut file) = files::open(path)? else {
             return Ok(None);
         };
         self.keys = match files::header_of(&file)? {
@@ -63,8 +63,7 @@ impl<'a> Selection<'a> {
         match found {
             Match::Maybe(doubt) => {
                 let text = String::from_utf8_lossy(line);
-                self.doubts
-                    .add(doubt, read::Lines::time_of(&text).unwrap_or_default());
+                self.doubts.add(doubt, time_of(&text).unwrap_or_default());
             }
             Match::Yes => {
                 if let Some(lost) = summary.filter(|summary| summary.is_lost) {

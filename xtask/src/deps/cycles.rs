@@ -9,10 +9,7 @@ use crate::tidy::source::Tree;
 /// The modules that may be in a cycle, for each crate. Remove a module when it leaves its cycle. Add none.
 const KNOWN: [(&str, &str); 6] = [
     ("concord-api", "record value"),
-    (
-        "concord-audit",
-        "body event files line queue read refusals verify",
-    ),
+    ("concord-audit", "body event line queue refusals"),
     ("concord-auth", "login policy principal token"),
     (
         "concord-core",
