@@ -43,7 +43,7 @@ def reads(store: Store, db: concord_kv.Concord) -> list[Case]:
 
     return [
         case("get", lambda: db.get("app/text/000000"), texts[0]),
-        case("get_many", lambda: db.get_many(data.texts), data.texts, data.size),
+        case("get_many", lambda: db.get_many(data.texts.keys()), data.texts, data.size),
         case("scan of texts", lambda: [record.value for record in db.scan("app/text/")], texts),
         case("scan of documents", lambda: [record.value for record in db.scan("app/doc/")], documents),
         case("watch with the initial values", first_events, texts),

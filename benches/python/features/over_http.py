@@ -101,7 +101,7 @@ def recipe_reads(store: Store, api: Api) -> list[Case]:
         case("service lookup", rows("/services/app-all", "instances", "instance"), data.ids),
         case("list services", rows("/services?prefix=app-", "services", "instances"), [data.size, 3]),
         case("targets for Prometheus", targets, [[ADDRESS]] * data.size),
-        case("leader of an election", lambda: api("GET", "/elections/app-led")["leader"]["value"], ADDRESS),
+        case("leader of an election", lambda: api("GET", "/elections/app-led")["holder"]["value"], ADDRESS),
         case("waiters of a lock", rows("/locks/app-held", "waiting", "lease"), data.waiters),
         case("list locks", rows("/locks?all=true", "names", "name"), ["app-held"]),
         case("list queues", rows("/queues?prefix=app-", "queues", "name"), data.queues),
