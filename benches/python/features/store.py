@@ -143,8 +143,8 @@ class Data:
         root.put_many({f"other/{name}": {"owner": name, "page": "compressible " * 200} for name in self.ids})
         for name in self.ids:
             root("POST", f"/queues/other-{name}/jobs", {"value": name})
-        for number in range(LEASES * self.size):
-            root("PUT", f"/services/other-{number % 10}/instances/{number}", {"value": ADDRESS, "ttl": "1d"})
+            leased = [{"key": f"other/{name}/{number}", "value": 1, "lease": root.lease()} for number in range(LEASES)]
+            root("POST", "/kv/bulk", {"operations": leased})
         root("POST", "/roles", {"role": "app", "permissions": ["read", "write", "delete"], "at": PATTERNS})
         return str(root("POST", "/tokens", {"name": "app", "roles": ["app"]})["token"])
 
