@@ -147,9 +147,9 @@ pub(super) struct HeaderLine {
     pub(super) format: u64,
     pub(super) log: String,
     pub(super) file: u64,
-    /// The release that has written the file.
+    /// Whether the writer ends the file when the clock steps back.
     #[serde(default)]
-    pub(super) version: String,
+    pub(super) ordered: bool,
     pub(super) seal: String,
     #[serde(default)]
     pub(super) key_id: String,

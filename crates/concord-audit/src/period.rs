@@ -3,10 +3,10 @@
 //! The times in a log can be in any order, because a clock can step. So only the rules of the writer prove that a file has no
 //! line after some time:
 //!
-//! | written by | no request in the file is later than |
+//! | header | no request in the file is later than |
 //! | --- | --- |
-//! | every release | the day of the header |
-//! | releases from 0.12.0 on | the last line, by more than [`AUDIT_DISORDER_MICROS`] |
+//! | any | the day of the header |
+//! | `"ordered":true`, from release 0.12.0 on | the last line, by more than [`AUDIT_DISORDER_MICROS`] |
 //!
 //! Files after the period are not skipped: a line that counts lost lines or rejected requests can reach back any length of time.
 
@@ -17,9 +17,6 @@ use super::files;
 use super::filter::Filter;
 use super::time::{self, Moment};
 use crate::limits::AUDIT_DISORDER_MICROS;
-
-/// The first release that begins a new file when the clock steps back.
-const FIRST_ORDERED_RELEASE: (u64, u64) = (0, 12);
 
 /// Returns whether all lines of a file are earlier than the period of the filter. A file with a damaged end is read.
 pub(super) fn is_before(path: &Path, filter: &Filter) -> io::Result<bool> {
@@ -32,14 +29,8 @@ pub(super) fn is_before(path: &Path, filter: &Filter) -> io::Result<bool> {
     if last.time.saturating_add(AUDIT_DISORDER_MICROS) >= from {
         return Ok(false);
     }
-    if release_of(&header.version).is_some_and(|release| release >= FIRST_ORDERED_RELEASE) {
+    if header.ordered {
         return Ok(true);
     }
     Ok(Moment::parse(&header.time).is_some_and(|opened| time::day(opened.last) < time::day(from)))
-}
-
-/// Returns the first two numbers of a version.
-fn release_of(version: &str) -> Option<(u64, u64)> {
-    let mut numbers = version.split('.');
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }

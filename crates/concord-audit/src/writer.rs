@@ -381,6 +381,7 @@ impl Writer {
             line.number("file", number);
             line.number("node", node);
             line.text("version", env!("CARGO_PKG_VERSION"));
+            line.flag("ordered", true);
             line.text("seal", seal);
             if !key_id.is_empty() {
                 line.text("key_id", &key_id);

@@ -20,13 +20,13 @@ const HOUR: u64 = 3_600 * SECOND;
 const DAY: u64 = 24 * HOUR;
 const MIDNIGHT: u64 = 20_000 * DAY;
 
-const ORDERED: &str = "0.12.0";
-const UNORDERED: &str = "0.11.0";
+const ORDERED: bool = true;
+const UNORDERED: bool = false;
 
-/// Writes one file for each list of times, with this version in its header. The header has the first time.
+/// Writes one file for each list of times. Its header has the first time.
 ///
 /// Each file has one damaged line. Every filter selects it, so it shows that the file was read.
-fn write_log(dir: &Path, version: &str, times: &[&[u64]]) {
+fn write_log(dir: &Path, is_ordered: bool, times: &[&[u64]]) {
     let mut chain = Chain {
         log: "ab".to_owned(),
         node: 7,
@@ -43,7 +43,9 @@ fn write_log(dir: &Path, version: &str, times: &[&[u64]]) {
             line.number("format", FORMAT);
             line.text("log", "ab");
             line.number("file", number);
-            line.text("version", version);
+            if is_ordered {
+                line.flag("ordered", true);
+            }
             line.text("seal", Seal::Plain.name());
             line.text("previous", previous.as_str());
         });
@@ -133,7 +135,7 @@ fn a_clock_that_steps_back_does_not_make_a_file_old() {
     assert_eq!(surplus(MIDNIGHT + 91 * DAY).unwrap().last, 2);
 }
 
-/// Records requests at these times, and gives the files the version that promises their order.
+/// Records requests at these times.
 async fn record_at(dir: &Path, times: &[u64]) {
     let mut config = small();
     config.retention_days = 0;
@@ -151,12 +153,6 @@ async fn record_at(dir: &Path, times: &[u64]) {
     }
     recorder.close().await;
     assert!(verify(dir, &config).intact);
-    let field = |version: &str| format!("\"version\":\"{version}\"");
-    for path in files::list(dir).unwrap().values() {
-        let text = fs::read_to_string(path).unwrap();
-        let text = text.replace(&field(env!("CARGO_PKG_VERSION")), &field(ORDERED));
-        fs::write(path, text).unwrap();
-    }
 }
 
 proptest! {
