@@ -205,13 +205,14 @@ impl ReadView {
         filter: Option<&dyn KeyFilter>,
         is_over: impl FnMut() -> bool,
     ) -> Result<IndexPage, ViewError> {
-        match self.lookup_short(request, filter)? {
+        match Filling::new(self, request, filter)?.by_short_entries()? {
             Some(page) => Ok(page),
             None => Filling::new(self, request, filter)?.by_whole_values(is_over),
         }
     }
 
-    /// Like [`ReadView::lookup_shown`], but returns `None` if it has to compare long values, which can take long.
+    /// Like [`ReadView::lookup_shown`], but returns `None` if it can take long: if it has to compare long values, meets a
+    /// hidden key, or would decompress more than `unpacked_bytes_max`.
     ///
     /// # Errors
     ///
@@ -221,8 +222,10 @@ impl ReadView {
         &self,
         request: &IndexRequest,
         filter: Option<&dyn KeyFilter>,
+        unpacked_bytes_max: usize,
     ) -> Result<Option<IndexPage>, ViewError> {
-        Filling::new(self, request, filter)?.by_short_entries()
+        let filling = Filling::new(self, request, filter)?;
+        filling.briefly(unpacked_bytes_max).by_short_entries()
     }
 
     /// Like [`ReadView::lookup_shown`], but selects and orders by the entries, even if they are cut. A transaction needs this,

@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 
 use super::link::{open, remote, remote_without};
 use crate::Concord;
-use crate::concord::Scan;
+use crate::concord::{Lookup, Scan};
 use crate::limits::{PACK_INLINE_BYTES, SCAN_PAGE_DEFAULT};
 
 /// Returns a handle whose token may read the keys that match these patterns.
@@ -18,15 +18,19 @@ pub(crate) async fn reader(db: &Concord, patterns: &[&str]) -> Concord {
     db.as_principal(token.secret.expose())
 }
 
-/// Returns whether a scan has its answer in a runtime whose only thread for blocking work is busy.
 fn stays_on_thread(scan: Scan<'_>) -> bool {
+    is_ready_without_thread(scan.eventual())
+}
+
+/// Returns whether a read has its answer in a runtime whose only thread for blocking work is busy.
+fn is_ready_without_thread<T>(read: impl IntoFuture<Output = Result<T, crate::Error>>) -> bool {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_time().max_blocking_threads(1).build().unwrap();
     let (release, gate) = mpsc::channel::<()>();
     drop(runtime.spawn_blocking(move || gate.recv()));
     let answer = {
         let _entered = runtime.enter();
-        scan.eventual().into_future().now_or_never()
+        read.into_future().now_or_never()
     };
     drop(release);
     runtime.shutdown_background();
@@ -65,6 +69,37 @@ async fn a_short_scan_moves_only_if_its_own_page_is_costly() {
     // These can pass any number of hidden keys, or seek once for each ACL.
     assert!(!stays_on_thread(limited.scan().prefix("some:")));
     assert!(!stays_on_thread(limited.scan().keys_only()));
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_short_lookup_moves_only_if_its_own_page_is_costly() {
+    let db = open().await;
+    let limited = reader(&db, &["own:*"]).await;
+    db.ensure_index("kind", "$.kind").await.unwrap();
+    let large = "a".repeat(PACK_INLINE_BYTES * 2 / 3);
+    let rows = db.table::<serde_json::Value>("");
+    for (key, kind, text) in [
+        ("own:1", "small", ""),
+        ("own:2", "large", large.as_str()),
+        ("own:3", "large", large.as_str()),
+        ("own:4", "shared", ""),
+        ("other", "shared", ""),
+    ] {
+        let row = serde_json::json!({"kind": kind, "text": text});
+        rows.put(key, &row).await.unwrap();
+    }
+    let stays = |lookup: Lookup<'_>| is_ready_without_thread(lookup.eventual());
+    for db in [&db, &limited] {
+        let lookup = |kind: &str| db.lookup("kind").equal(kind);
+        assert!(stays(lookup("small")));
+        assert!(stays(lookup("large").limit(1)));
+        assert!(!stays(lookup("large")));
+        assert_eq!(lookup("large").await.unwrap().records.len(), 2);
+    }
+    let shared = limited.lookup("kind").equal("shared");
+    assert!(!stays(shared.clone()));
+    assert_eq!(shared.await.unwrap().records.len(), 1);
     db.shutdown().await.unwrap();
 }
 

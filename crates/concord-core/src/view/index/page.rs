@@ -22,6 +22,8 @@ pub(super) struct Filling<'a> {
     page: IndexPage,
     bytes: usize,
     hidden: usize,
+    /// What a page that must be quick may still decompress.
+    unpacked_bytes_left: Option<usize>,
     /// The last entry of a full page.
     last: Option<Vec<u8>>,
     failure: Option<ViewError>,
@@ -50,9 +52,27 @@ impl<'a> Filling<'a> {
             },
             bytes: 0,
             hidden: 0,
+            unpacked_bytes_left: None,
             last: None,
             failure: None,
         })
+    }
+
+    /// Makes the page give up at a hidden key, and before it has decompressed more than this.
+    pub(super) const fn briefly(mut self, unpacked_bytes_max: usize) -> Self {
+        self.unpacked_bytes_left = Some(unpacked_bytes_max);
+        self
+    }
+
+    /// Counts what a record takes to decompress. Returns whether that is too much.
+    fn is_too_costly(&mut self, record: &RecordRef<'_>) -> bool {
+        let Some(left) = self.unpacked_bytes_left else {
+            return false;
+        };
+        if record.stored().is_packed() && !self.is_full() {
+            self.unpacked_bytes_left = left.checked_sub(record.value_len());
+        }
+        self.unpacked_bytes_left.is_none()
     }
 
     /// Adds the entries as they are. Ends at a visible one for which `gives_up` returns true, and returns whether it has.
@@ -63,10 +83,11 @@ impl<'a> Filling<'a> {
         let bounds = self.rest_of(&entries, self.after())?;
         let mut has_given_up = false;
         self.walk(bounds, |filling, entry, record| {
-            if filling.is_hidden(record.key()) {
+            let is_hidden = filling.is_hidden(record.key());
+            if is_hidden && filling.unpacked_bytes_left.is_none() {
                 return filling.skip_hidden(entry);
             }
-            if gives_up(entry) {
+            if is_hidden || gives_up(entry) || filling.is_too_costly(&record) {
                 has_given_up = true;
                 return ControlFlow::Break(());
             }

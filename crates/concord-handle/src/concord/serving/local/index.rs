@@ -82,10 +82,7 @@ impl Local {
             if !keys_only {
                 room::enter(limits::PAGE_ROOM_BYTES).await?;
             }
-            if !is_long
-                && seen.filter().is_none()
-                && let Some(page) = short_page(&seen, &request, keys_only)
-            {
+            if !is_long && let Some(page) = short_page(&seen, &request, keys_only) {
                 return page;
             }
             let request = continued(request, cursor, &seen)?;
@@ -138,14 +135,16 @@ fn of_index(name: &IndexName) -> Read<'_> {
     Read::Lookup(name.as_str())
 }
 
-/// Returns `None` if the lookup has to compare long values, which may take long too.
+/// Returns `None` if the lookup turns out to be costly.
 fn short_page(
     seen: &AuthorizedView,
     request: &IndexRequest,
     keys_only: bool,
 ) -> Option<Result<LookupPage, Error>> {
-    let found = seen.view().lookup_short(request, seen.filter()).transpose()?;
-    Some(page(seen, request, found, keys_only))
+    let found = seen
+        .view()
+        .lookup_short(request, seen.filter(), limits::PACK_INLINE_BYTES);
+    Some(page(seen, request, found.transpose()?, keys_only))
 }
 
 pub(super) fn page(
