@@ -79,7 +79,7 @@ fn split(setting: &str) -> (&str, &str) {
     (name, value.trim_start_matches(BLANKS))
 }
 
-/// Replaces the escapes. The text goes through UTF-16, because two `\uXXXX` can be one character.
+/// Replaces the escapes. The text goes through UTF-16, because two `\u` escapes can be one character.
 fn unescaped(text: &str) -> Result<String, &'static str> {
     const NO_DIGITS: &str = r"has `\u` without four hexadecimal digits: write `\\` for a backslash";
     const HALF_PAIR: &str = r"has a `\u` escape that is half of a surrogate pair: add the other half";
