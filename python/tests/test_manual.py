@@ -132,9 +132,17 @@ def test_the_first_task_of_the_page_on_celery_runs(celery_site, tmp_path, monkey
         assert subprocess.check_output(caller, shell=True, text=True, timeout=PATIENCE) == "5\n"
 
 
-def test_the_example_of_services_and_settings_runs():
+def test_the_example_of_services_runs():
     with Script(examples("docs/guide/python.md")[1:2]) as example:
-        assert example.result().splitlines() == ["[('host-7', '10.0.0.7:80')]", "4 workers"]
+        assert example.result() == "[('host-7', '10.0.0.7:80')]"
+
+
+def test_the_application_of_the_page_on_configuration_answers_with_its_settings(db, directory):
+    db.put("prod/infra/api/host", "10.0.0.8")
+    db.put("prod/infra/api/port", 9000)
+    parts = [*examples("docs/guide/configuration.md"), "print(app({}, lambda *_: None))"]
+    with Script(parts, env={**os.environ, "CONCORD_DATA_DIR": str(directory)}) as example:
+        assert example.result() == "[b'10.0.0.8:9000']"
 
 
 def order(address):
