@@ -1,4 +1,4 @@
-"""Stands in for systemd: `systemctl.py DIRECTORY enable|disable|reload [--now] UNIT...`.
+"""Stands in for systemd: `systemctl.py DIRECTORY enable|disable|reload|restart [--now] UNIT...`.
 
 It reads the unit files from the directory, and keeps the log and the process id of each unit there. It ignores `User`.
 It also ignores `Restart`, because a restart would hide that a service has ended.
@@ -85,10 +85,14 @@ class Unit:
         wait(f"{self.name} has stopped", lambda: living_processes().keys().isdisjoint(processes), seconds)
         self.pid_file.unlink(missing_ok=True)
 
+    def restart(self):
+        self.disable()
+        self.enable()
+
 
 def main():
     directory, verb, *names = (word for word in sys.argv[1:] if word != "--now")
-    action = {"enable": Unit.enable, "disable": Unit.disable, "reload": Unit.reload}[verb]
+    action = {"enable": Unit.enable, "disable": Unit.disable, "reload": Unit.reload, "restart": Unit.restart}[verb]
     for name in names:
         action(Unit(pathlib.Path(directory), name))
 

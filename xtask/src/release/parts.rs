@@ -78,6 +78,11 @@ pub(super) const PARTS: &[Part] = &[
         "python3 nginx curl",
     ),
     part(
+        "configuration",
+        "system-tests/configuration_test.py NEW",
+        "python3 nginx curl jq",
+    ),
+    part(
         "generated-python",
         "system-tests/clients/generated/run NEW python",
         "python3",
