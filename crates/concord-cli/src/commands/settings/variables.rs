@@ -94,9 +94,7 @@ fn quoted(value: &str) -> String {
     let mut text = String::from('"');
     for c in value.chars() {
         match c {
-            '"' | '\\' | '$' => text.extend(['\\', c]),
-            // Only shells have an escape for it.
-            '`' => text.push_str("\"'`'\""),
+            '"' | '\\' | '$' | '`' => text.extend(['\\', c]),
             _ => text.push(c),
         }
     }
@@ -144,7 +142,7 @@ mod tests {
             ("~/a b", "'~/a b'"),
             ("$a\n\\b", "'$a\n\\b'"),
             ("it's \"$a\"", r#""it's \"\$a\"""#),
-            ("`a\\", r#"""'`'"a\\""#),
+            ("`a\\", r#""\`a\\""#),
         ] {
             assert_eq!(quoted(value), written);
         }

@@ -183,7 +183,7 @@ impl Values<'_> {
 
     fn escape_in_double_quotes(&mut self, escaped: char) -> Result<(), &'static str> {
         match (escaped, self.dialect == Dialect::Shell) {
-            ('"' | '\\' | '$', _) | ('`', true) | ('\'', false) => self.push(escaped),
+            ('"' | '\\' | '$' | '`', _) | ('\'', false) => self.push(escaped),
             ('\n', true) => {}
             (_, true) => {
                 self.push('\\');
