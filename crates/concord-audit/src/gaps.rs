@@ -14,6 +14,7 @@ use super::files;
 use super::filter::Filter;
 use super::line::Summary;
 use super::time::{self, Moment};
+use crate::limits::AUDIT_DISORDER_MICROS;
 
 /// The maximum number of gaps that a search names.
 const GAPS_NAMED_MAX: usize = 5;
@@ -30,6 +31,24 @@ pub fn is_gap_warning(warning: &str) -> bool {
     [" are missing", LOST_LINES, NO_FILE]
         .iter()
         .any(|words| warning.contains(*words))
+}
+
+/// Returns whether lines that still wait for the disk can lie in the period of the filter.
+///
+/// Requests are written in their order, so those that wait are not much earlier than a written one, unless the clock has
+/// stepped back. A note proves nothing, because it has the time of its writing.
+pub(super) fn may_lack_waiting_lines(dir: &Path, filter: &Filter, now: u64) -> io::Result<bool> {
+    let Some(upto) = filter.upto else {
+        return Ok(true);
+    };
+    for path in files::list(dir)?.values().rev() {
+        if let Some((_, Some(last))) = files::read_both_ends(path)?
+            && last.is_event
+        {
+            return Ok(last.time.min(now) <= upto.saturating_add(AUDIT_DISORDER_MICROS));
+        }
+    }
+    Ok(true)
 }
 
 /// Returns a warning for each part of the filter's period that the files do not cover.

@@ -379,6 +379,8 @@ pub(super) struct Summary {
     pub(super) time: u64,
     /// Whether the line stands for lines that were lost.
     pub(super) is_lost: bool,
+    /// Whether the line is that of a request.
+    pub(super) is_event: bool,
 }
 
 impl Summary {
@@ -391,6 +393,7 @@ impl Summary {
             hash: sealed.hash,
             time: Moment::parse(time_of(fields)?)?.first,
             is_lost: fields.starts_with("\"kind\":\"lost\","),
+            is_event: fields.starts_with("\"kind\":\"event\","),
         })
     }
 }

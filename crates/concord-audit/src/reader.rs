@@ -111,7 +111,8 @@ impl LogFiles {
         let mut warnings = Vec::new();
         if after.is_none() {
             warnings = gaps::warnings(&self.dir, filter, now_micros())?;
-            if self.writer.as_ref().is_some_and(|writer| writer.is_failing()) {
+            let is_failing = self.writer.as_ref().is_some_and(|writer| writer.is_failing());
+            if is_failing && gaps::may_lack_waiting_lines(&self.dir, filter, now_micros())? {
                 warnings.push(
                     "the log cannot be written at the moment, so its newest lines are missing".to_owned(),
                 );

@@ -10,6 +10,7 @@ use super::*;
 use crate::body::{Answered, Body, OK};
 use crate::config::{AuditFailure, AuditSync};
 use crate::disk::{Appender, Disk};
+use crate::{Filter, is_gap_warning};
 use concord_core::error::ErrorKind;
 
 /// Controls a [`Moody`] disk.
@@ -105,6 +106,33 @@ async fn a_full_disk_costs_lines_that_are_counted_and_no_request() {
     assert_eq!(report.lost, lost);
     assert_eq!(report.events, 52 - lost);
     assert_eq!(of_kind(dir.path(), "lost").len(), 1);
+}
+
+#[tokio::test]
+async fn a_full_disk_is_no_gap_in_an_earlier_period() {
+    let dir = tempdir().unwrap();
+    let (recorder, disk) = open_moody(dir.path(), &AuditConfig::new());
+    let began = crate::writer::now_micros();
+    record(&recorder, "before").await.unwrap();
+    recorder.flush().await;
+    disk.set_full(true);
+    record(&recorder, "held").await.unwrap();
+    while recorder.status().failure.is_none() {
+        tokio::task::yield_now().await;
+    }
+    let has_gap = |upto| {
+        let filter = Filter {
+            upto,
+            ..Filter::default()
+        };
+        let (_, warnings) = recorder.files().unwrap().search(&filter, true, 10, None).unwrap();
+        warnings.iter().any(|warning| is_gap_warning(warning))
+    };
+    assert!(has_gap(None));
+    assert!(has_gap(Some(crate::writer::now_micros())));
+    assert!(!has_gap(Some(began - 60_000_000)));
+    disk.set_full(false);
+    recorder.close().await;
 }
 
 #[tokio::test]
