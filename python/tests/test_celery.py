@@ -504,6 +504,25 @@ def test_what_is_too_large_or_unreadable_stops_no_worker(shop, db, directory, ca
     assert caplog.text.count("changes no order") == 1
 
 
+def test_a_queue_without_the_keyprefix_is_refused_only_once(shop, tmp_path):
+    root = subprocess.check_output(["concord", "token", "generate"], text=True).strip()
+    secured = {"CONCORD_AUTH_MODE": "on", "CONCORD_ROOT_TOKEN": root, "CONCORD_AUDIT_ENABLED": "true"}
+    with Node(tmp_path / "secured", **secured) as node:
+        wait_for(node.is_ready)
+
+        def concord(command):
+            arguments = ["concord", "--endpoints", node.url, *command.split()]
+            return subprocess.check_output(arguments, env={**os.environ, "CONCORD_TOKEN": root}, text=True).strip()
+
+        concord("role create celery --permissions read,write,delete --at @celery:* --at @queue:live:celery#*")
+        token = concord("token create --name celery --role celery")
+        live = shop(f"concord://:{token}@{node.address}", broker_transport_options={"global_keyprefix": "live:"})
+        with live.app.connection() as connection:
+            for _ in range(3):
+                connection.default_channel._maintain(["celery"])
+        assert len(concord("audit export --result denied").splitlines()) == 1
+
+
 def test_a_refused_token_stops_the_start_and_no_output_has_a_token(shop, tmp_path):
     root = subprocess.check_output(["concord", "token", "generate"], text=True).strip()
     with pytest.raises(ImproperlyConfigured, match="result_backend: the URI") as raised:

@@ -55,7 +55,7 @@ class Channel(StdChannel):
         self._prefetch = Prefetch()
         self._consumers: dict[str, Consumer] = {}
         self._feed: Feed | None = None
-        # The queues for which it has reported messages without the prefix.
+        # The queues for which it has reported messages without the prefix, or may not count them.
         self._unprefixed: set[str] = set()
         self._getters: dict[str, Claimer] = {}
         self._unsettled: dict[int, Claim] = {}
@@ -286,8 +286,12 @@ class Channel(StdChannel):
         with contextlib.suppress(Error):
             self._transport.revocations.read_reserve()
         for queue in set(consumed) - self._unprefixed if self._topology.prefix else ():
-            with contextlib.suppress(Error):
+            try:
                 self._report_unprefixed(queue)
+            except Error as error:
+                # A token needs no right for that queue, and each refusal adds a line to the audit log.
+                if error.code == "forbidden":
+                    self._unprefixed.add(queue)
 
     def _report_unprefixed(self, queue: str) -> None:
         """Release 0.8.0 has ignored `global_keyprefix`."""
