@@ -137,28 +137,26 @@ impl<'a> Reader<'a> {
     }
 
     fn any_number(&mut self) -> Result<u64, DecodeError> {
-        let first = self.u8()?;
-        if first < 0x80 {
-            return Ok(first.into());
-        }
-        let start = self.at;
-        let mut value = u64::from(first & 0x7f);
-        for shift in (7..=63).step_by(7) {
-            let byte = self.u8()?;
+        let rest = self.bytes.get(self.at..).unwrap_or_default();
+        let mut value = 0;
+        // A loop of a constant length is unrolled. Each lease and deadline of a record comes here.
+        for position in 0..10 {
+            let Some(&byte) = rest.get(position) else {
+                self.at += position;
+                return Err(self.error("unexpected end"));
+            };
             // The tenth byte has room for one bit only, and a number that ends with a zero byte is not in its
             // shortest form.
-            if (shift == 63 && byte > 1) || byte == 0 {
+            if (position == 9 && byte > 1) || (position > 0 && byte == 0) {
                 break;
             }
-            value |= u64::from(byte & 0x7f) << shift;
+            value |= u64::from(byte & 0x7f) << (7 * position);
             if byte < 0x80 {
+                self.at += position + 1;
                 return Ok(value);
             }
         }
-        Err(DecodeError {
-            what: "malformed number",
-            offset: start.saturating_sub(1),
-        })
+        Err(self.error("malformed number"))
     }
 
     /// Reads an optional number: see `writer::optional`.
