@@ -1,14 +1,17 @@
 //! Records in responses, from the results of reads.
 
-use concord_api::{RecordBody, ValueBody};
+use concord_api::{KeyBody, RecordBody, ValueBody};
 use concord_core::ids::{LeaseId, Timestamp};
 use concord_core::record::Record;
 
 use concord_kv::read::Entry;
 
 /// Creates a body from the result of a read of one key.
-pub(crate) fn of_entry<'a>(key: &'a [u8], entry: &'a Entry) -> RecordBody<'a> {
+#[inline]
+pub(crate) fn of_entry<'a>(key: KeyBody<'a>, entry: &'a Entry) -> RecordBody<'a> {
     RecordBody {
+        key: key.key,
+        key_base64: key.key_base64,
         value: Some(ValueBody::Stored {
             format: entry.format(),
             bytes: entry.bytes(),
@@ -18,7 +21,7 @@ pub(crate) fn of_entry<'a>(key: &'a [u8], entry: &'a Entry) -> RecordBody<'a> {
         mod_revision: entry.mod_revision().get(),
         version: entry.version(),
         lease: entry.lease().map(LeaseId::get),
-        ..RecordBody::of_key(key)
+        remaining: None,
     }
 }
 

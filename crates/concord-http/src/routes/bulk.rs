@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use concord_api::{DurationBody, Format, RecordBody};
+use concord_api::{DurationBody, Format, KeyBody, RecordBody};
 use concord_core::Timestamp;
 use concord_core::ids::LeaseId;
 use concord_core::limits::BATCH_ITEMS_MAX;
@@ -231,7 +231,11 @@ impl Serialize for Entries<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.entries.iter().map(|&(key, entry)| {
             let record = entry.map(|entry| {
-                let record = of_entry(key.as_bytes(), entry);
+                let text = KeyBody {
+                    key: Some(key.into()),
+                    key_base64: None,
+                };
+                let record = of_entry(text, entry);
                 match self.ttl_at {
                     Some(now) => record.with_ttl(entry.expires_at(), now),
                     None => record,

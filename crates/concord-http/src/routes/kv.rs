@@ -9,7 +9,8 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::IntoResponse as _;
 use concord_api::{
-    ConditionParams, DeleteAnswer, DeleteParams, GetParams, PutAnswer, PutBody, PutParams, RecordBody,
+    ConditionParams, DeleteAnswer, DeleteParams, GetParams, KeyBody, PutAnswer, PutBody, PutParams,
+    RecordBody,
 };
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::{Value, ValueFormat};
@@ -173,7 +174,7 @@ fn show(key: &PathKey, found: &Answer<Option<Entry>>, params: &GetParams, wanted
     let response = match shown {
         Representation::Raw => raw(entry, found.revision)?,
         Representation::Json => {
-            let mut record = of_entry(key.as_bytes(), entry);
+            let mut record = of_entry(KeyBody::new(key.as_bytes()), entry);
             if params.with_ttl {
                 record = record.with_ttl(entry.expires_at(), found.now);
             }
