@@ -428,7 +428,7 @@ mod tests {
         for kind in [Kind::Lock, Kind::Election] {
             let mut application = Application::new(cluster.node(0), Place::new(kind, "x"));
             application.ttl = HOUR;
-            let acquire = application.acquire_for_client(Duration::ZERO, Some(b"key".as_slice()));
+            let acquire = application.acquire_for_client(Duration::ZERO, Some(kind.root().as_bytes()));
             let first = keeps_no_memory(acquire).await.unwrap();
 
             let proclaim = application.proclaim(first.lease.id, Value::text("value"), None);
