@@ -49,10 +49,14 @@ def folder(chance, has_null, size):
     return tree
 
 
+def is_folder(item):
+    return isinstance(item, dict) and all(name and "/" not in name for name in item)
+
+
 def keys_of(tree, prefix=""):
     keys = {}
     for name, item in tree.items():
-        keys |= keys_of(item, f"{prefix}{name}/") if isinstance(item, dict) else {prefix + name: item}
+        keys |= keys_of(item, f"{prefix}{name}/") if is_folder(item) else {prefix + name: item}
     return keys
 
 
@@ -80,6 +84,9 @@ def imported(node, remote, file, *options):
 @pytest.mark.parametrize("ending", READERS)
 def test_nested_formats_keep_names_values_and_types(node, remote, tmp_path, ending):
     tree = folder(random.Random(ending), has_null=ending != "toml", size=SETTINGS)
+    # Only the import of TOML splits an object with such names.
+    if ending != "toml":
+        tree["web"] = {"port": 80, "routes": {"/": "no", "k.io/class": {"a": 1}}, "unnamed": {"": 1}}
     file = tmp_path / f"settings.{ending}"
     mirror(node, keys_of(tree), file)
     assert typed(READERS[ending](file.read_bytes().decode())) == typed(tree)

@@ -52,6 +52,40 @@ async fn every_format_of_settings_gives_the_same_keys() {
 }
 
 #[tokio::test]
+async fn an_import_has_one_note_on_keys_that_mirror_cannot_write_as_the_file_has_them() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let folder = tempfile::tempdir().unwrap();
+    for (name, text, said) in [
+        (
+            "a.properties",
+            "log.db=INFO\nlog.db-pool=INFO\nlog.db.SQL=DEBUG\nx=1\nx.y=2\n",
+            Some("line 1: `log/db` has a value, and is also the folder of `log/db/SQL`"),
+        ),
+        ("b.properties", "log.db=INFO\nlog.dbs.SQL=DEBUG\n", None),
+        (
+            "a.toml",
+            "[a]\n'k.io/v' = 1\n'k.io/w' = 2\n",
+            Some("line 2: the key `a/k.io/v`"),
+        ),
+        ("b.toml", "'a/b' = 1\n", None),
+    ] {
+        let file = saved(folder.path(), name, text);
+        let prefix = format!("{name}/");
+        let import = ["import", file.as_str(), "--to-prefix", prefix.as_str()];
+        for options in ["--dry-run", "--prune --dry-run", "", "--prune"] {
+            let words: Vec<&str> = import.into_iter().chain(options.split_whitespace()).collect();
+            let output = run(node, &words);
+            assert!(output.status.success(), "{output:?}");
+            let notes = stderr(&output);
+            let count = notes.matches("`concord mirror`").count();
+            assert_eq!(count, usize::from(said.is_some()), "{options}: {notes}");
+            assert!(said.is_none_or(|said| notes.contains(said)), "{notes}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_invalid_empty_or_cut_file_of_settings_changes_nothing() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];

@@ -12,12 +12,12 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::limits::check_depth;
-use super::settings::{SEPARATOR, Settings};
+use super::settings::{Parsed, SEPARATOR, Settings, is_one_segment};
 use super::split::Found;
 use super::{Place, in_input};
 
 const NO_DOCUMENT: &str = "cannot be stored: put a number beyond 64 bits in quotes, and check for a repeated name, half of a \
-     surrogate pair, or arrays that are nested too deeply";
+     surrogate pair, or values that are nested too deeply";
 
 /// The offsets of the line feeds of a text.
 struct LineEnds(Vec<usize>);
@@ -82,8 +82,9 @@ impl<'de> Visitor<'de> for Fields<'de> {
     }
 }
 
-/// Returns a record for each value of nested objects. An array is one value.
-pub(super) fn of_json(text: &str) -> Result<Vec<Found>, String> {
+/// Returns a record for each value of nested objects. An array is one value, and so is an object whose names
+/// keys cannot keep.
+pub(super) fn of_json(text: &str) -> Result<Parsed, String> {
     // The parser's error for another type would contain the value.
     if !text.trim_start().starts_with('{') {
         return Err("the input is not one JSON object: it must start with `{`".to_owned());
@@ -92,13 +93,14 @@ pub(super) fn of_json(text: &str) -> Result<Vec<Found>, String> {
     let mut walk = Walk {
         ends: LineEnds::of(text),
         settings: Settings::default(),
+        note: None,
     };
     walk.object(text, "", root, 1)?;
-    Ok(walk.settings.into_records())
+    Ok(walk.finish())
 }
 
 /// Returns a record for each value outside of arrays.
-pub(super) fn of_toml(text: &str) -> Result<Vec<Found>, String> {
+pub(super) fn of_toml(text: &str) -> Result<Parsed, String> {
     let ends = LineEnds::of(text);
     let root = DeTable::parse(text).map_err(|error| {
         let line = ends.line(error.span().map_or(0, |span| span.start));
@@ -111,18 +113,27 @@ pub(super) fn of_toml(text: &str) -> Result<Vec<Found>, String> {
     let mut walk = Walk {
         ends,
         settings: Settings::default(),
+        note: None,
     };
     walk.table("", root.get_ref())?;
-    Ok(walk.settings.into_records())
+    Ok(walk.finish())
 }
 
 /// The records of the tables or objects so far.
 struct Walk {
     ends: LineEnds,
     settings: Settings,
+    /// Names the first key that has changed the structure of its table.
+    note: Option<String>,
 }
 
 impl Walk {
+    fn finish(self) -> Parsed {
+        let mut parsed = self.settings.finish();
+        parsed.notes.extend(self.note);
+        parsed
+    }
+
     /// Adds the fields of an object, whose values are parts of `text`. They keep their text, so no number is rounded.
     fn object(&mut self, text: &str, prefix: &str, fields: Fields<'_>, depth: usize) -> Result<(), String> {
         let mut lines_by_name = BTreeMap::new();
@@ -142,8 +153,10 @@ impl Walk {
                 let inner: Fields<'_> = serde_json::from_str(value).map_err(|_| {
                     format!("line {line}: a name in `{key:.80}` has half of a surrogate pair")
                 })?;
-                self.object(text, &format!("{key}{SEPARATOR}"), inner, depth + 1)?;
-                continue;
+                if inner.0.iter().all(|(name, _)| is_one_segment(name)) {
+                    self.object(text, &format!("{key}{SEPARATOR}"), inner, depth + 1)?;
+                    continue;
+                }
             }
             // The reason is left out, because it can contain the value.
             if document_from_json(value).is_err() {
@@ -159,6 +172,13 @@ impl Walk {
         for (name, value) in table {
             let line = self.ends.line(name.span().start);
             let key = self.settings.key(line, prefix, name.get_ref())?;
+            // Unlike in YAML and JSON, such a table is split, because existing stores rely on its keys.
+            if self.note.is_none() && !prefix.is_empty() && !is_one_segment(name.get_ref()) {
+                self.note = Some(format!(
+                    "line {line}: the key `{key:.200}` comes from a name that is empty or has `/`. `concord mirror` nests at \
+                     each `/` of a key: to keep such names, import YAML or nested JSON"
+                ));
+            }
             if let Some(inner) = value.get_ref().as_table() {
                 self.table(&format!("{key}{SEPARATOR}"), inner)?;
                 continue;

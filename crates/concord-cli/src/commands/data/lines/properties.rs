@@ -5,14 +5,13 @@
 
 use serde_json::Value;
 
-use super::settings::{SEPARATOR, Settings};
-use super::split::Found;
+use super::settings::{Parsed, SEPARATOR, Settings};
 
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 const SEPARATORS: [char; 2] = ['=', ':'];
 
 /// Returns the records of a text whose lines end with a line feed. Errors contain no value, which may be a secret.
-pub(super) fn records(text: &str) -> Result<Vec<Found>, String> {
+pub(super) fn records(text: &str) -> Result<Parsed, String> {
     let mut settings = Settings::default();
     // The lines of the current setting, and the number of the first one.
     let mut joined = String::new();
@@ -45,7 +44,7 @@ pub(super) fn records(text: &str) -> Result<Vec<Found>, String> {
              `\\\\` for a backslash"
         ));
     }
-    Ok(settings.into_records())
+    Ok(settings.finish())
 }
 
 /// Returns whether a line ends with a backslash that is not itself escaped.

@@ -11,6 +11,27 @@ use super::split::Found;
 /// Stands between the name of a table and the names in it.
 pub(super) const SEPARATOR: &str = "/";
 
+/// Returns whether a name stays one name when a key with it is split again.
+pub(super) fn is_one_segment(name: &str) -> bool {
+    !name.is_empty() && !name.contains(SEPARATOR)
+}
+
+/// What a file contains.
+pub(super) struct Parsed {
+    pub(super) records: Vec<Found>,
+    /// Says which keys `concord mirror` cannot write as the file has them.
+    pub(super) notes: Vec<String>,
+}
+
+impl From<Vec<Found>> for Parsed {
+    fn from(records: Vec<Found>) -> Self {
+        Self {
+            records,
+            notes: Vec::new(),
+        }
+    }
+}
+
 /// The settings of a file so far.
 #[derive(Default)]
 pub(super) struct Settings {
@@ -50,8 +71,26 @@ impl Settings {
     }
 
     /// Returns the records in the order of the file, which `--from-line` needs.
-    pub(super) fn into_records(mut self) -> Vec<Found> {
+    pub(super) fn finish(mut self) -> Parsed {
         self.records.sort_by_key(|found| found.place.line);
-        self.records
+        let notes = self.note_on_folder().into_iter().collect();
+        Parsed {
+            records: self.records,
+            notes,
+        }
+    }
+
+    /// Names the first key that is also the folder of another one.
+    fn note_on_folder(&self) -> Option<String> {
+        self.lines_by_key.iter().find_map(|(key, line)| {
+            let folder = format!("{key}{SEPARATOR}");
+            let (next, _) = self.lines_by_key.range(folder.clone()..).next()?;
+            next.starts_with(&folder).then(|| {
+                format!(
+                    "line {line}: `{key:.200}` has a value, and is also the folder of `{next:.200}`. `concord mirror` refuses \
+                     such keys for JSON, TOML and YAML: rename one, or deliver them with `concord run` or a .env file"
+                )
+            })
+        })
     }
 }

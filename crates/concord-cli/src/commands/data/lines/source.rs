@@ -9,6 +9,7 @@ use concord_input::text::{self, TextReader};
 use super::cost::{self, Cost};
 use super::csv::{self, Table};
 use super::limits::{WHOLE_BYTES_MAX, check_memory};
+use super::settings::Parsed;
 use super::split::{Found, Split};
 use super::{Place, Text, env, invalid, nested, properties, unreadable, yaml};
 use crate::args::{InputArgs, InputFormat};
@@ -48,6 +49,7 @@ enum Reader {
 /// A file that was read whole.
 struct Whole {
     rest: std::vec::IntoIter<Found>,
+    notes: Vec<String>,
     bytes: u64,
     ends_within_line: bool,
 }
@@ -173,6 +175,14 @@ impl Records {
     /// Returns the next record, or `None` at the end.
     pub(crate) fn take(&mut self) -> Result<Option<Found>, CliError> {
         let (line, is_first) = (self.from_line, !std::mem::replace(&mut self.has_begun, true));
+        if self.has_notes
+            && is_first
+            && let Reader::Whole(file) = &self.reader
+        {
+            for text in &file.notes {
+                note(text);
+            }
+        }
         let found = match &mut self.reader {
             Reader::Json(split) => split.take()?,
             Reader::Csv(table) => table.take(line)?,
@@ -245,10 +255,10 @@ fn has_records(head: &[u8], named: InputFormat) -> bool {
 }
 
 /// Reads and checks a whole file, so that an error in it stops the import before the first write.
-fn whole(
+fn whole<P: Into<Parsed>>(
     source: Text,
     cost: Cost,
-    parse: impl FnOnce(&str) -> Result<Vec<Found>, String>,
+    parse: impl FnOnce(&str) -> Result<P, String>,
 ) -> Result<Reader, CliError> {
     let mut bytes = Vec::new();
     let size = source
@@ -264,9 +274,11 @@ fn whole(
     let text =
         text::checked(&bytes).map_err(|place| CliError::request("invalid_value", place.to_string()))?;
     // A file from Windows gives the same values of several lines.
-    let records = parse(&text.replace("\r\n", "\n").replace('\r', "\n")).map_err(invalid)?;
+    let parsed = parse(&text.replace("\r\n", "\n").replace('\r', "\n")).map_err(invalid)?;
+    let Parsed { records, notes } = parsed.into();
     Ok(Reader::Whole(Whole {
         rest: records.into_iter(),
+        notes,
         bytes: size as u64,
         ends_within_line: !text.is_empty() && !text.ends_with(['\n', '\r']),
     }))

@@ -9,13 +9,12 @@ mod tree;
 use serde_json::Value;
 
 use self::tree::{Content, Field};
-use super::settings::{SEPARATOR, Settings};
-use super::split::Found;
+use super::settings::{Parsed, SEPARATOR, Settings, is_one_segment};
 
-/// Returns a record for each value outside of lists.
-pub(super) fn records(text: &str) -> Result<Vec<Found>, String> {
+/// Returns a record for each value outside of lists. A mapping is one value too, if keys cannot keep its names.
+pub(super) fn records(text: &str) -> Result<Parsed, String> {
     let Some((root, line)) = tree::load(text)? else {
-        return Ok(Vec::new());
+        return Ok(Settings::default().finish());
     };
     let mut settings = Settings::default();
     match &root.content {
@@ -28,7 +27,7 @@ pub(super) fn records(text: &str) -> Result<Vec<Found>, String> {
             ));
         }
     }
-    Ok(settings.into_records())
+    Ok(settings.finish())
 }
 
 /// Adds the fields of a mapping that starts in `first_line`. The tree has a limited depth.
@@ -37,7 +36,9 @@ fn add(settings: &mut Settings, prefix: &str, first_line: usize, fields: &[Field
         // A field from an earlier line came through an alias, and counts for the line that uses it.
         let line = field.line.max(first_line);
         let key = settings.key(line, prefix, &field.name)?;
-        if let Content::Mapping(inner) = &field.value.content {
+        if let Content::Mapping(inner) = &field.value.content
+            && inner.iter().all(|field| is_one_segment(&field.name))
+        {
             add(settings, &format!("{key}{SEPARATOR}"), line, inner)?;
             continue;
         }

@@ -34,6 +34,23 @@ fn yaml_and_json_are_split_like_toml() {
 }
 
 #[test]
+fn a_mapping_whose_names_keys_cannot_keep_is_one_document() {
+    let text =
+        r#"{"a/b": {"c": 1}, "web": {"port": 80, "routes": {"/": "y", "api": {"n": 1}}}, "e": {"": 2}}"#;
+    let expected =
+        json!({"a/b/c": 1, "web/port": 80, "web/routes": {"/": "y", "api": {"n": 1}}, "e": {"": 2}});
+    for format in [Yaml, JsonNested] {
+        check_in_every_encoding(format, text, &expected);
+    }
+    let text = "a: &a\n  k.io/v: 1.10\nb:\n  <<: *a\n  tls: no\n";
+    let expected = json!({"a": {"k.io/v": "1.10"}, "b": {"k.io/v": "1.10", "tls": "no"}});
+    check_in_every_encoding(Yaml, text, &expected);
+    check_in_every_encoding(Toml, "[a]\n'k.io/v' = 1\n", &json!({"a/k.io/v": 1}));
+    let repeated = error_of(JsonNested, r#"{"a": {"/": 1, "/": 2}}"#);
+    assert!(repeated.contains("`a` cannot be stored"), "{repeated}");
+}
+
+#[test]
 fn a_yaml_number_that_would_change_stays_text() {
     let texts = "no on y 1.10 0123 +1 -0 0x1F 0o17 1_000 1e3 1.5e+3 12e4567 .5 1. .inf .nan inf NaN 1:30 2020-01-31 \
                  18446744073709551616 -9223372036854775809 0.1234567890123456789 tRuE";
