@@ -19,7 +19,6 @@ pub(super) fn records(text: &str) -> Result<Parsed, String> {
     let mut settings = Settings::default();
     match &root.content {
         Content::Mapping(fields) => add(&mut settings, "", line, fields)?,
-        // A document with nothing but comments is null.
         Content::Scalar(_, Some(Value::Null)) => {}
         Content::Scalar(..) | Content::List(_) => {
             return Err(format!(

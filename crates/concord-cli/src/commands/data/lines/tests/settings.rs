@@ -93,6 +93,15 @@ fn yaml_values_have_the_types_of_the_core_schema() {
 }
 
 #[test]
+fn an_empty_yaml_document_does_not_count() {
+    for text in ["a: 1\n---\n", "---\na: 1\n---\n# end\n", "---\n---\na: 1\n"] {
+        check_in_every_encoding(Yaml, text, &json!({"a": 1}));
+    }
+    let error = error_of(Yaml, "a: 1\n---\n---\nb: 2\n");
+    assert!(error.starts_with("line 3: a second document"), "{error}");
+}
+
+#[test]
 fn yaml_names_are_their_text() {
     let text = "80: a\ntrue: b\n1.10: c\n~: d\n'<<': e\nx/y: &n 7\n*n : f\n";
     let expected = json!({"80": "a", "true": "b", "1.10": "c", "~": "d", "<<": "e", "x/y": 7, "7": "f"});

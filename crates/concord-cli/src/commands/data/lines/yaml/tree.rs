@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use saphyr_parser::{Event, Parser, ScanError, StrInput, Tag};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
@@ -73,7 +73,7 @@ impl Serialize for Node {
     }
 }
 
-/// Returns the root of the only document with its line, or `None` if the text has no document.
+/// Returns the root of the only document with its line, or `None` if the text has none. Empty documents do not count.
 pub(super) fn load(text: &str) -> Result<Option<(Rc<Node>, usize)>, String> {
     let mut loader = Loader {
         events: Parser::new_from_str(text),
@@ -89,13 +89,16 @@ pub(super) fn load(text: &str) -> Result<Option<(Rc<Node>, usize)>, String> {
         if !matches!(event, Event::DocumentStart(_)) {
             continue;
         }
+        let (first, first_line) = loader.take()?;
+        if matches!(&first, Event::Scalar(text, ScalarStyle::Plain, 0, None) if text.is_empty()) {
+            continue;
+        }
         if root.is_some() {
             return Err(format!(
                 "line {line}: a second document starts here: put each one into a file of its own"
             ));
         }
-        let (event, line) = loader.take()?;
-        root = Some((loader.node(event, line, 0)?, line));
+        root = Some((loader.node(first, first_line, 0)?, first_line));
     }
 }
 
