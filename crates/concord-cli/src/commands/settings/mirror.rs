@@ -48,6 +48,7 @@ pub(crate) async fn mirror(
         has_delivered: false,
         notes: Vec::new(),
         problem: None,
+        retry_pause: RETRY_PAUSE_MIN,
     };
     let mut reload = Reload::of(&args.command)?;
     let mut signals = Signals::for_job()?;
@@ -132,12 +133,13 @@ struct Mirror<'a> {
     notes: Vec<String>,
     /// Why the file is not current, and the time of the note about that.
     problem: Option<(String, Instant)>,
+    /// The pause before the next attempt.
+    retry_pause: Duration,
 }
 
 impl Mirror<'_> {
     /// Follows the prefixes through all failures. Returns only if the file cannot be written at the start.
     async fn keep_current(&mut self, mut db: Concord, client: &ClientArgs) -> CliError {
-        let mut pause = RETRY_PAUSE_MIN;
         loop {
             let began = Instant::now();
             match self.follow(&db).await {
@@ -152,10 +154,10 @@ impl Mirror<'_> {
             }
             // After a long attempt, the next one adds little load.
             if began.elapsed() > RETRY_PAUSE_MAX {
-                pause = RETRY_PAUSE_MIN;
+                self.retry_pause = RETRY_PAUSE_MIN;
             }
-            sleep(pause).await;
-            pause = RETRY_PAUSE_MAX.min(pause * 2);
+            sleep(self.retry_pause).await;
+            self.retry_pause = RETRY_PAUSE_MAX.min(self.retry_pause * 2);
         }
     }
 
@@ -178,6 +180,8 @@ impl Mirror<'_> {
                 // Only a change in the store corrects this.
                 Err(error) => self.report(&error),
             }
+            // The cluster works again, so earlier failures must not delay the next attempt.
+            self.retry_pause = RETRY_PAUSE_MIN;
             sleep(UPDATE_PAUSE_MAX.min(began.elapsed())).await;
             if !changes_after(&mut watchers, revision).await {
                 return Ok(());

@@ -2,6 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
+use std::time::{Duration, Instant};
 
 use super::Setup;
 use crate::process::eventually;
@@ -122,6 +123,26 @@ async fn the_file_outlasts_a_wrong_store_a_restore_and_an_outage() {
         notes.contains("prefix `empty/`") && !notes.contains("hunter2"),
         "{notes}"
     );
+}
+
+#[tokio::test]
+async fn earlier_interruptions_do_not_delay_the_file_after_a_restore() {
+    let setup = Setup::new().await;
+    setup.ok("put app/a first");
+    setup.ok("backup create --to first.backup");
+    let _mirror = setup.start("mirror app.env --prefix app/");
+    let mut delays = Vec::new();
+    for _ in 0..8 {
+        setup.ok("put app/a second");
+        setup.wait_for("app.env", "A=second\n").await;
+        setup.ok("backup restore first.backup");
+        let restored = Instant::now();
+        setup.wait_for("app.env", "A=first\n").await;
+        delays.push(restored.elapsed());
+    }
+    // A pause that only doubles has reached five seconds in the last two rounds.
+    let shortest = delays.iter().skip(6).min().unwrap();
+    assert!(*shortest < Duration::from_secs(4), "{delays:?}");
 }
 
 #[tokio::test]
