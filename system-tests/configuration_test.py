@@ -145,7 +145,7 @@ class Team(Site):
         files = {
             "bin/systemctl": f'#!/bin/sh\nexec {sys.executable} {TESTS}/systemctl.py {self.work} "$@"\n',
             "root.token": f"sk_concord_{secrets.token_urlsafe(32)}",
-            "password.txt": "sesame",
+            "password.txt": "sesame\n",
             "settings/web.yaml": "greeting: hello\n",
             "environment": self.block("CONCORD_ENDPOINTS="),
             "web.service": self.block("[Service]"),
@@ -269,8 +269,20 @@ class Team(Site):
         return (self.work / f"{name}.log").read_text()
 
 
+def check_tokens(team):
+    files = [team.work / name for name in ["review.token", "apply.token", "token"]]
+    before = [file.read_text() for file in files]
+    team.run("set +e\n" + team.block("role create"), "root")
+    assert [file.read_text() for file in files] == before, "a second run has changed a token file"
+
+
 def check_review(team):
+    # The temporary store goes into the test's directory.
+    rehearsal = f"unset CONCORD_TOKEN_FILE; export TMPDIR={team.work}\n" + team.block("mktemp")
+    (team.work / "settings/prod.yaml").write_text("api: 1\napi/port: 2\n")
+    team.run(rehearsal, codes=[4])
     team.edit()
+    team.run(rehearsal)
     shown = team.review().stdout
     assert all(part in shown for part in team.address.split(":")), "the review lacks the new values"
     team.run(team.block("--confirm"), "review", codes=[6])
@@ -393,6 +405,7 @@ def check_outage(team):
 
 
 STEPS = {
+    "tokens": check_tokens,
     "review": check_review,
     "promotion": check_promotion,
     "undo": check_undo,
