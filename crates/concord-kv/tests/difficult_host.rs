@@ -207,19 +207,23 @@ async fn a_write_waits_while_a_parent_of_the_directory_has_another_name() {
     let [parent, moved] = ["parent", "moved"].map(|name| root.path().join(name));
     let db = Concord::open(config(parent.join("data"))).await.unwrap();
     db.put("name", "own").await.unwrap();
-    fs::rename(&parent, &moved).unwrap();
-
-    // No segment that exists has room for this value.
-    let put = async { db.put("large", vec![7; 900_000]).await };
-    let rename_back = async {
-        let mut checks = tokio::time::interval(Duration::from_millis(20));
-        while db.readiness().reason().is_none() {
-            checks.tick().await;
-        }
-        fs::rename(&moved, &parent).unwrap();
-    };
-    tokio::join!(put, rename_back).0.unwrap();
-    db.wait_until_ready(Duration::from_secs(60)).await.unwrap();
+    for attempt in 1.. {
+        fs::rename(&parent, &moved).unwrap();
+        // No segment that exists has room for this value.
+        let put = async { db.put("large", vec![7; 900_000]).await };
+        let rename_back = async {
+            let mut checks = tokio::time::interval(Duration::from_millis(20));
+            while db.readiness().reason().is_none() {
+                checks.tick().await;
+            }
+            fs::rename(&moved, &parent).unwrap();
+        };
+        let (written, ()) = tokio::join!(put, rename_back);
+        db.wait_until_ready(Duration::from_secs(60)).await.unwrap();
+        let Err(refusal) = written else { break };
+        // The node has noticed the new name before the write arrived.
+        assert!(refusal.code() == "not_ready" && attempt < 10, "{refusal}");
+    }
     assert!(fill(&db).await);
     db.shutdown().await.unwrap();
     assert_eq!(name_in(&parent.join("data")).await, "own");
