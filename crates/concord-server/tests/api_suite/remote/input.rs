@@ -102,8 +102,11 @@ async fn use_many_calls(db: &Concord) {
     db.delete("c").await.unwrap();
 }
 
-/// The calls from this number on administer the cluster. They would connect to generated addresses.
-const ADMINISTRATION: u64 = 60;
+/// Returns whether a call administers the cluster. It would connect to generated addresses.
+const fn is_administration(number: u64) -> bool {
+    matches!(number, 60..80 | 140..)
+}
+
 /// After so many batches, a new node begins. Otherwise its data would grow without a limit.
 const BATCHES_OF_A_NODE: u64 = 20_000;
 
@@ -127,7 +130,7 @@ fn any_batch_of_calls_is_answered_or_refused() {
         };
         calls.iter().all(|call| {
             let call = Bytes::copy_from_slice(call.bytes);
-            if u64::read(&mut Input::new(&call, 0)).is_ok_and(|number| number >= ADMINISTRATION) {
+            if u64::read(&mut Input::new(&call, 0)).is_ok_and(is_administration) {
                 return false;
             }
             let node = cluster.node(0).node().unwrap().clone();

@@ -106,7 +106,8 @@ async fn the_cache_serves_the_same_prefixes_in_an_outage_but_not_after_a_refusal
 #[tokio::test]
 async fn the_command_can_open_the_directory_that_has_its_settings() {
     let folder = tempfile::tempdir().unwrap();
-    let db = Concord::open(Config::at(folder.path()).shared()).await.unwrap();
+    let config = Config::at(folder.path()).shared().own_thread();
+    let db = Concord::open(config).await.unwrap();
     db.put("app/a", "1").await.unwrap();
     db.shutdown().await.unwrap();
     let script = r#""$0" --dir "$1" incr count --by "$A""#;
