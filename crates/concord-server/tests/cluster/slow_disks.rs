@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use concord_server::client::Request;
+use concord_server::client::{Client, Request};
 use futures::future::join_all;
 use serde_json::json;
 
@@ -86,7 +86,7 @@ async fn concurrent_locks_share_syncs_on_a_small_node() {
     put(&cluster).await;
 
     let node = &cluster.nodes[0];
-    let client = node.client().with_timeout(Duration::from_secs(60));
+    let client = Client::new([format!("http://{}", node.http)], Duration::from_secs(60)).unwrap();
     let lock = |number| {
         Request::post(format!("/api/v1/locks/name-{number}"))
             .json(&json!({ "ttl": 600 }))
