@@ -15,8 +15,6 @@
 mod clear;
 mod dead;
 mod enqueue;
-#[cfg(feature = "embedded")]
-pub(crate) mod figures;
 mod find;
 mod list;
 mod schedule;
@@ -56,11 +54,11 @@ pub use self::find::{JobInfo, JobState};
 pub use self::list::JobPage;
 pub use self::schedule::{Schedule, ScheduleInfo};
 pub use self::signals::{GiveUp, JobError, Snooze};
-pub use self::status::QueueStatus;
 use self::stored::Keys;
 pub use self::worker::Worker;
 use crate::concord::Concord;
 use crate::error::Error;
+pub use crate::queue_status::QueueStatus;
 
 /// # Jobs
 impl Concord {

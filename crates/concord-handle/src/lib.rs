@@ -19,6 +19,8 @@ pub mod error;
 pub mod limits;
 #[cfg(feature = "embedded")]
 mod os;
+mod queue_name;
+mod queue_status;
 mod range_set;
 mod recipe_name;
 mod shape;

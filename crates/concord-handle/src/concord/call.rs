@@ -44,7 +44,7 @@ use super::{
 use crate::answer::{Answer, Entry, Remaining};
 use crate::cluster::{ClusterChoice, ClusterRecovery, Member};
 use crate::error::Error;
-use crate::jobs::QueueStatus;
+use crate::queue_status::QueueStatus;
 
 /// The number of a write: its compression, then the request as the log has it, without a trace context or a guard.
 pub(super) const WRITE: u64 = 0;

@@ -6,7 +6,7 @@ use concord_query::queue::QueueKeys;
 
 use super::{Concord, call};
 use crate::error::Error;
-use crate::jobs::QueueStatus;
+use crate::queue_status::QueueStatus;
 
 impl Concord {
     /// Returns the key that has the state of a job, and the revision at which it has, which is not before `since`. The job

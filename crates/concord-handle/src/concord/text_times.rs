@@ -1,4 +1,4 @@
-//! Refuses to compare a [`Time`] with a time that is stored as text. A `Time` is a number, so such a comparison would find
+//! Refuses to compare a [`Time`](crate::table::Time) with a time that is stored as text. A `Time` is a number, so such a comparison would find
 //! all rows or none.
 //!
 //! A filter names its field, so the type of the table decides. A lookup only names an index, whose definition the caller may
@@ -19,7 +19,6 @@ use super::index_value::Content;
 use super::{Concord, call};
 use crate::error::Error;
 use crate::shape::{Form, RowType};
-use crate::table::Time;
 
 /// The constant that stands for a `Time` in the filter that [`check_filter`] gets.
 pub(super) const TIME_CONSTANT: &str = r#"b"table::Time""#;
@@ -29,7 +28,7 @@ const PROBE_ENTRIES: usize = 16;
 
 /// Returns whether a type is a `Time`, or has one in a tuple, list or option. Serde shows only its number.
 pub(super) fn has_time<V: ?Sized>() -> bool {
-    type_name::<V>().contains(type_name::<Time>())
+    type_name::<V>().contains(concat!(env!("CARGO_CRATE_NAME"), "::table::time::Time"))
 }
 
 /// Rejects a filter that compares [`TIME_CONSTANT`] with a field that the type stores as text.

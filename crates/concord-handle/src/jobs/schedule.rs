@@ -18,7 +18,7 @@ use concord_core::ids::Timestamp;
 use concord_core::key::Key;
 use concord_core::record::Record;
 use concord_core::value::Value;
-use concord_query::queue::{OVERDUE_MS, SCHEDULE};
+use concord_query::queue::SCHEDULE;
 use concord_value::ToDoc as _;
 use futures::TryStreamExt as _;
 use serde::Serialize;
@@ -33,9 +33,7 @@ use super::stored::{Keys, millis, system_time};
 use crate::concord::retried::has_write_id;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{SCHEDULE_TEXT_BYTES_MAX, SCHEDULES_MAX};
-
-/// The most schedules that are read of a queue. Concurrent callers can exceed [`SCHEDULES_MAX`] a little.
-pub(super) const SCHEDULES_READ_MAX: usize = 2_000;
+use crate::queue_status::{SCHEDULES_READ_MAX, is_overdue};
 
 /// The times at which a queue gets a job: see [`Queue::ensure_schedule`]. `Display` shows its rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -220,14 +218,14 @@ impl<T> Queue<T> {
 }
 
 impl ScheduleInfo {
-    pub(super) fn of(keys: &Keys, record: &Record, now: Timestamp) -> Self {
+    fn of(keys: &Keys, record: &Record, now: Timestamp) -> Self {
         let head = record.parse::<Head>().ok();
         let next = head.as_ref().map(|head| head.next).unwrap_or_default();
         Self {
             name: ticker::name_of(keys, record),
             schedule: head.map(Head::into_schedule),
             next: system_time(next),
-            is_overdue: now.since(next).get() > OVERDUE_MS,
+            is_overdue: is_overdue(next, now),
         }
     }
 }

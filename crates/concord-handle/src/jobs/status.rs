@@ -1,57 +1,16 @@
 //! What operators do with whole queues: list them, count their jobs, and pause them.
 
-use std::time::Duration;
-
 use concord_query::queue::PAUSED;
 use futures::TryStreamExt as _;
-use serde::{Serialize, Serializer};
 
 use super::Queue;
-use super::stored::{Keys, millis};
+use super::stored::Keys;
 use crate::concord::Concord;
 use crate::concord::retried::has_write_id;
 use crate::error::{Error, ErrorKind};
 use crate::limits::QUEUES_LISTED_MAX;
+use crate::queue_status::QueueStatus;
 use crate::txn::{StepResult, key};
-
-/// The numbers of a queue, at one revision.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct QueueStatus {
-    /// The name of the queue.
-    pub name: String,
-    /// The jobs that are due, delayed, or between two attempts.
-    pub waiting: u64,
-    /// The waiting jobs that a worker may claim.
-    pub due: u64,
-    /// The other waiting jobs.
-    pub delayed: u64,
-    /// The jobs that a worker has claimed.
-    pub running: u64,
-    /// The jobs that no worker tries again.
-    pub dead: u64,
-    /// The workers whose leases have not expired.
-    pub workers: u64,
-    /// The schedules.
-    pub schedules: u64,
-    /// The schedules whose ticks are more than a minute late.
-    pub overdue_schedules: u64,
-    /// For how long the oldest due job has been due. Zero if none is due. Serialized as `oldest_due_ms`.
-    #[serde(rename = "oldest_due_ms", serialize_with = "as_millis")]
-    pub oldest_due: Duration,
-    /// Whether [`Queue::pause`] keeps the workers from claiming jobs.
-    pub is_paused: bool,
-}
-
-concord_core::wire_structs! {
-    QueueStatus {
-        name, waiting, due, delayed, running, dead, workers, schedules, overdue_schedules, oldest_due, is_paused,
-    }
-}
-
-fn as_millis<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_u64(millis(*time))
-}
 
 impl Concord {
     /// Returns the first 1,000 queues whose names have this prefix, and those of tenants last. `ID#` selects those of one

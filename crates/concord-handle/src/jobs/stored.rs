@@ -6,7 +6,6 @@
 use std::any::Any;
 use std::time::{Duration, SystemTime};
 
-use concord_auth::policy::TenantId;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::Key;
 use concord_core::record::Record;
@@ -19,7 +18,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::error::Error;
 use crate::limits::JOB_ID_BYTES_MAX;
-use crate::recipes::name::check_name;
+pub(super) use crate::queue_name::keys_of;
 use crate::txn::{StepResult, Transacted, Transaction, key};
 
 /// The version of the stored states and schedules. Workers of release 0.6 kill a job of any other one.
@@ -29,20 +28,6 @@ pub(super) const FORMAT: u32 = 1;
 pub(super) const NOW: Timestamp = Timestamp::new(0);
 /// The due time of no work.
 pub(super) const NEVER: Timestamp = Timestamp::new(u64::MAX);
-
-/// Splits a name into its tenant and the rest.
-pub(super) fn split_name(name: &str) -> Result<(Option<&str>, &str), Error> {
-    let Some((tenant, bare)) = name.split_once('#') else {
-        return Ok((None, name));
-    };
-    TenantId::new(tenant)?;
-    Ok((Some(tenant), bare))
-}
-
-pub(super) fn keys_of(name: &str) -> Result<Keys, Error> {
-    check_name(split_name(name)?.1)?;
-    Ok(Keys::new(name))
-}
 
 /// Returns the key of the worker with this lease. A full store takes a key that ends with its lease, as it does for locks.
 pub(super) fn worker_key(keys: &Keys, lease: u64) -> String {

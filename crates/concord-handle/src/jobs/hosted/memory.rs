@@ -6,7 +6,8 @@ use concord_node::room::{self, Seat as Reserved};
 use parking_lot::Mutex;
 
 use crate::error::{Error, ErrorKind};
-use crate::jobs::stored::{Keys, split_name};
+use crate::jobs::stored::Keys;
+use crate::queue_name::split_name;
 
 /// The memory that is counted for a worker, and for a waiting claim.
 const UNIT_BYTES: usize = 2 << 10;

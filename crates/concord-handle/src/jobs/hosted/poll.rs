@@ -20,10 +20,11 @@ use crate::concord::write_id::{next_write_id, with_write_id};
 use crate::error::{Error, ErrorKind};
 use crate::jobs::claim;
 use crate::jobs::end::End;
-use crate::jobs::stored::{Entry, split_name, system_time};
+use crate::jobs::stored::{Entry, system_time};
 use crate::jobs::suspects::Group;
 use crate::jobs::worker::Options;
 use crate::limits::{JOB_CONCURRENCY_MAX, REQUEST_TIMEOUT_MAX};
+use crate::queue_name::split_name;
 
 /// An answer takes no further job when its values have this size.
 const ANSWER_BYTES: usize = 1 << 20;

@@ -1,4 +1,6 @@
-//! Answers the calls for the numbers of queues, each from one view. `jobs/figures.rs` calculates them.
+//! Answers the calls for the numbers of queues, each from one view. `figures` calculates them.
+
+mod figures;
 
 use concord_core::ids::Timestamp;
 use concord_core::key::KeyRange;
@@ -6,12 +8,12 @@ use concord_core::options::ReadPlan;
 use concord_node::room;
 use tokio::time::Instant;
 
+use self::figures::{Figures, range_of_prefix, range_of_queue};
 use super::Local;
 use super::scan::listing_view;
 use crate::error::Error;
-use crate::jobs::QueueStatus;
-use crate::jobs::figures::{Figures, range_of_prefix, range_of_queue};
 use crate::limits::PAGE_ROOM_BYTES;
+use crate::queue_status::QueueStatus;
 
 impl Local {
     pub(in crate::concord) async fn queue_statuses(

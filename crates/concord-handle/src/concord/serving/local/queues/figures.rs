@@ -1,6 +1,6 @@
 //! Reads the numbers of queues from one view of a node. Keys that the caller may not read do not count.
 //!
-//! Not here: authorization, and the choice of a thread (`concord/serving/local/queues.rs`).
+//! Not here: authorization, and the choice of a thread.
 
 use std::time::Duration;
 
@@ -8,38 +8,45 @@ use concord_core::ids::Timestamp;
 use concord_core::key::KeyRange;
 use concord_core::view::{KeyFilter, ReadView, ScanOutput, ScanRequest, ViewError, filter_in};
 use concord_node::metrics::tenants_with_queues;
-use concord_query::queue::{self, DEAD, PAUSED, RUNNING, SCHEDULE, WAITING, WORKER};
+use concord_query::queue::{self, DEAD, PAUSED, QueueKeys, RUNNING, SCHEDULE, WAITING, WORKER};
+use concord_value::ToDoc as _;
+use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::QueueStatus;
-use super::schedule::{SCHEDULES_READ_MAX, ScheduleInfo};
-use super::stored::{Keys, keys_of, split_name};
 use crate::error::{Error, ErrorKind};
 use crate::limits::QUEUES_LISTED_MAX;
+use crate::queue_name::{keys_of, split_name};
+use crate::queue_status::{QueueStatus, SCHEDULES_READ_MAX, is_overdue};
+
+/// The part of a stored schedule that says whether it is late.
+#[derive(Deserialize)]
+struct NextTick {
+    next: Timestamp,
+}
 
 /// Returns the keys of the queues with this prefix. A prefix without a tenant also selects tenants, whose keys lie elsewhere.
-pub(crate) fn range_of_prefix(prefix: &str) -> Result<KeyRange, Error> {
+pub(super) fn range_of_prefix(prefix: &str) -> Result<KeyRange, Error> {
     let (tenant, bare) = split_name(prefix)?;
     Ok(KeyRange::prefix(queue::root(tenant) + bare))
 }
 
 /// Returns the keys of one queue.
-pub(crate) fn range_of_queue(name: &str) -> Result<KeyRange, Error> {
+pub(super) fn range_of_queue(name: &str) -> Result<KeyRange, Error> {
     Ok(keys_of(name)?.range(""))
 }
 
 /// The queues of a view, as one caller sees them at one time.
 #[derive(Clone, Copy)]
-pub(crate) struct Figures<'a> {
-    pub(crate) view: &'a ReadView,
-    pub(crate) filter: Option<&'a dyn KeyFilter>,
-    pub(crate) now: Timestamp,
+pub(super) struct Figures<'a> {
+    pub(super) view: &'a ReadView,
+    pub(super) filter: Option<&'a dyn KeyFilter>,
+    pub(super) now: Timestamp,
 }
 
 impl Figures<'_> {
     /// Returns the next queues with a prefix after the one with the name `after`. Those of tenants come last. Only the last
     /// page has fewer than [`QUEUES_LISTED_MAX`].
-    pub(crate) fn page(
+    pub(super) fn page(
         self,
         prefix: &str,
         after: Option<&str>,
@@ -72,7 +79,7 @@ impl Figures<'_> {
     }
 
     /// Returns the numbers of one queue.
-    pub(crate) fn of_queue(self, name: &str) -> Result<QueueStatus, Error> {
+    pub(super) fn of_queue(self, name: &str) -> Result<QueueStatus, Error> {
         Ok(self.of_keys(&keys_of(name)?)?)
     }
 
@@ -100,7 +107,7 @@ impl Figures<'_> {
         Ok(ranges)
     }
 
-    fn of_keys(mut self, keys: &Keys) -> Result<QueueStatus, ViewError> {
+    fn of_keys(mut self, keys: &QueueKeys) -> Result<QueueStatus, ViewError> {
         self.filter = filter_in(self.filter, &keys.range(""));
         let waiting = self.count(keys.range(WAITING))?;
         let delayed = self.count(keys.delayed(self.now))?;
@@ -125,9 +132,10 @@ impl Figures<'_> {
         };
         let schedules = self.view.records_shown(&keys.range(SCHEDULE), self.filter);
         for record in schedules.take(SCHEDULES_READ_MAX) {
-            let schedule = ScheduleInfo::of(keys, &record.to_record()?, self.now);
+            let tick = record.to_record()?.parse::<NextTick>();
             status.schedules += 1;
-            status.overdue_schedules += u64::from(schedule.is_overdue);
+            status.overdue_schedules +=
+                u64::from(tick.ok().is_none_or(|tick| is_overdue(tick.next, self.now)));
         }
         Ok(status)
     }
