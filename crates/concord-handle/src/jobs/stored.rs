@@ -16,7 +16,6 @@ use concord_value::{ToDoc as _, UnfitValue};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::error::Error;
 use crate::limits::JOB_ID_BYTES_MAX;
 pub(super) use crate::queue_name::keys_of;
 use crate::txn::{StepResult, Transacted, Transaction, key};

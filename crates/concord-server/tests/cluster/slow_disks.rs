@@ -4,9 +4,11 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use concord_server::client::{Client, Request};
+use concord_server::client::Request;
 use futures::future::join_all;
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 use crate::cluster::aging::metric;
 use crate::cluster::alone;
@@ -82,21 +84,25 @@ async fn concurrent_locks_share_syncs_on_a_small_node() {
     node.settings("[limits]\nmemory_bytes = \"512MiB\"\n");
     let mut command = node.command();
     command.env("LD_PRELOAD", sync_delay_library(200));
+    command.env("CONCORD_REQUEST_TIMEOUT", "60s");
     node.start_as(command);
     put(&cluster).await;
 
     let node = &cluster.nodes[0];
-    let client = Client::new([format!("http://{}", node.http)], Duration::from_secs(60)).unwrap();
-    let lock = |number| {
-        Request::post(format!("/api/v1/locks/name-{number}"))
-            .json(&json!({ "ttl": 600 }))
-            .idempotent(None)
+    let lock = async |number: u32| {
+        let mut stream = TcpStream::connect(node.http).await.unwrap();
+        let request = format!(
+            "POST /api/v1/locks/name-{number} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\nidempotency-key: {number}\r\n\
+             content-type: application/json\r\ncontent-length: 11\r\n\r\n{{\"ttl\":600}}",
+            node.http
+        );
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     };
-    let requests: Vec<Request> = (0..200_u32).map(lock).collect();
     let before = metric(node, "log_sync_seconds_count").await.unwrap();
-    for answer in join_all(requests.iter().map(|request| client.send(request))).await {
-        answer.unwrap();
-    }
+    join_all((0..200).map(lock)).await;
     let syncs = metric(node, "log_sync_seconds_count").await.unwrap() - before;
     println!("200 locks took {syncs} syncs");
     // On a busy machine, the requests arrive during several syncs.
