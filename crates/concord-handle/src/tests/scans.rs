@@ -73,6 +73,24 @@ async fn a_short_scan_moves_only_if_its_own_page_is_costly() {
 }
 
 #[tokio::test]
+async fn only_the_rights_decide_whether_the_cursor_of_a_full_page_is_sealed() {
+    let db = open().await;
+    let limited = reader(&db, &["own:*"]).await;
+    db.put_many([("own:1", "v"), ("own:2", "v")]).await.unwrap();
+    for (prefix, is_sealed) in [("own:", false), ("own", true)] {
+        let scan = |db: &Concord| {
+            let db = db.clone();
+            async move { db.scan().prefix(prefix).limit(1).await.unwrap().cursor.unwrap() }
+        };
+        let cursor = scan(&limited).await;
+        assert_eq!(cursor.to_string() != scan(&db).await.to_string(), is_sealed);
+        let rest = limited.scan().prefix(prefix).cursor(cursor).await.unwrap();
+        assert_eq!(rest.records[0].key.to_string(), "own:2");
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_short_lookup_moves_only_if_its_own_page_is_costly() {
     let db = open().await;
     let limited = reader(&db, &["own:*"]).await;

@@ -201,6 +201,12 @@ fn is_short(seen: &AuthorizedView, request: &ScanRequest, past: Option<Revision>
 }
 
 fn page(seen: &AuthorizedView, request: &ScanRequest, page: ScanPage) -> Page {
+    // Sealing takes ten times as long as a short scan. A key of the page needs none, unless the lack of a seal would show that
+    // the page has met no hidden key.
+    let is_plain = page.next.as_ref().is_none_or(|next| {
+        page.records.last().is_some_and(|last| last.key == *next.key())
+            && seen.filter_in(&request.range).is_none()
+    });
     let next = page
         .next
         .map(|position| Cursor::new(&request.range, request.direction, position));
@@ -208,8 +214,8 @@ fn page(seen: &AuthorizedView, request: &ScanRequest, page: ScanPage) -> Page {
         records: page.records,
         count: page.count,
         cursor: next.map(|cursor| match seen.seal() {
-            Some(seal) => cursor.sealed(&seal),
-            None => cursor,
+            Some(seal) if !is_plain => cursor.sealed(&seal),
+            Some(_) | None => cursor,
         }),
         revision: page.revision,
         now: seen.view().now(),
