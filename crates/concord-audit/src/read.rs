@@ -97,12 +97,12 @@ impl Paging<'_> {
     ) -> io::Result<Option<Place>> {
         let begin = after.unwrap_or(Place { file: 0, offset: 0 });
         for (&number, path) in all.range(begin.file..) {
-            let Some(mut file) = self.selection.open(path)? else {
+            let Some((mut file, start)) = self.selection.open(path)? else {
                 continue;
             };
             let mut offset = match number == begin.file {
-                true => begin.offset.min(file.metadata()?.len()),
-                false => 0,
+                true => begin.offset.min(file.metadata()?.len()).max(start),
+                false => start,
             };
             if let Some((_, line)) = Backward::new(file.try_clone()?, offset).next()? {
                 self.selection.continue_after(&line);
@@ -128,7 +128,7 @@ impl Paging<'_> {
     ) -> io::Result<Option<Place>> {
         let last = before.map_or(u64::MAX, |place| place.file);
         for (&number, path) in all.range(..=last).rev() {
-            let Some(mut file) = self.selection.open(path)? else {
+            let Some((mut file, start)) = self.selection.open(path)? else {
                 continue;
             };
             let len = file.metadata()?.len();
@@ -143,7 +143,9 @@ impl Paging<'_> {
                 }
             }
             let mut lines = Backward::new(file, end);
-            while let Some((offset, line)) = lines.next()? {
+            while let Some((offset, line)) = lines.next()?
+                && offset >= start
+            {
                 let end = offset + line.len() as u64 + 1;
                 if self.visit(
                     &line,
@@ -187,7 +189,7 @@ pub(super) fn export(
     let mut selection = Selection::new(filter, secrets);
     let mut chunk = Vec::with_capacity(AUDIT_EXPORT_CHUNK_BYTES);
     for path in files::list(dir)?.values() {
-        let Some(file) = selection.open(path)? else {
+        let Some((file, _)) = selection.open(path)? else {
             continue;
         };
         let mut reader = BufReader::with_capacity(1 << 18, file);

@@ -3,7 +3,7 @@
 //! Not here: lines that are missing between files (`gaps`).
 
 use std::fs::File;
-use std::io::{self, Seek as _};
+use std::io::{self, Seek as _, SeekFrom};
 use std::path::Path;
 
 use super::chain::Keys;
@@ -34,21 +34,27 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// Begins the next file. Returns `None` if it is gone, or ends before the period.
-    pub(super) fn open(&mut self, path: &Path) -> io::Result<Option<File>> {
+    /// Begins the next file. Returns it with the offset of the first line to read, at which it stands. Returns `None` if it is
+    /// gone, or ends before the period.
+    pub(super) fn open(&mut self, path: &Path) -> io::Result<Option<(File, u64)>> {
         if period::is_before(path, self.filter)? {
             return Ok(None);
         }
         let Some(mut file) = files::open(path)? else {
             return Ok(None);
         };
-        self.keys = match files::header_of(&file)? {
+        let header = files::header_of(&file)?;
+        self.keys = match &header {
             Some(header) => self.secrets.iter().find(|keys| keys.id() == header.key_id),
             None => self.secrets.first(),
         };
         self.previous = None;
-        file.rewind()?;
-        Ok(Some(file))
+        let mut start = 0;
+        if header.is_some_and(|header| header.ordered) {
+            start = period::start_in(&file, self.filter)?;
+        }
+        file.seek(SeekFrom::Start(start))?;
+        Ok(Some((file, start)))
     }
 
     /// Continues after the line with which the page before has ended.

@@ -112,6 +112,24 @@ fn a_search_reads_no_file_that_ends_before_its_period() {
 }
 
 #[test]
+fn a_search_skips_the_start_of_a_long_file_only_if_it_is_ordered() {
+    // Every other line is nine seconds late, as the writer allows.
+    let time = |number: u64| MIDNIGHT + HOUR + number * SECOND - number % 2 * 9 * SECOND;
+    let times: Vec<u64> = (0..1_000).map(time).collect();
+    for is_ordered in [ORDERED, UNORDERED] {
+        let dir = tempdir().unwrap();
+        write_log(dir.path(), is_ordered, &[&times]);
+        for from in [time(900), time(941), time(998)] {
+            let found = lines_from(dir.path(), from);
+            let expected = times.iter().filter(|time| **time >= from).count();
+            let has_read_the_start = found.iter().any(|line| line == "file 1");
+            assert_eq!(has_read_the_start, !is_ordered);
+            assert_eq!(found.len(), expected + usize::from(has_read_the_start));
+        }
+    }
+}
+
+#[test]
 fn a_file_of_an_earlier_release_is_read_until_its_day_ends() {
     let dir = tempdir().unwrap();
     // The clock steps back within the second file.
