@@ -19,7 +19,7 @@ pub(super) fn is_one_segment(name: &str) -> bool {
 /// What a file contains.
 pub(super) struct Parsed {
     pub(super) records: Vec<Found>,
-    /// Says which keys `concord mirror` cannot write as the file has them.
+    /// Says which keys do not have the structure of the file.
     pub(super) notes: Vec<String>,
 }
 
@@ -39,6 +39,8 @@ pub(super) struct Settings {
     /// Each key repeats the name of its table, so the keys can be much larger than the file.
     key_bytes: usize,
     records: Vec<Found>,
+    /// Names the first mapping that is stored as one document.
+    whole_note: Option<String>,
 }
 
 impl Settings {
@@ -70,10 +72,20 @@ impl Settings {
         Ok(())
     }
 
+    /// Notes that a mapping is not split. One added name causes that, and programs may rely on the keys that it had before.
+    pub(super) fn note_whole(&mut self, line: usize, key: &str) {
+        self.whole_note.get_or_insert_with(|| {
+            format!(
+                "line {line}: `{key:.200}` is stored as one document, because a name in it is empty or has `/`. So `concord mirror` \
+                 keeps its names, but it gives no keys below it, and only one variable. --prune deletes such keys of earlier imports"
+            )
+        });
+    }
+
     /// Returns the records in the order of the file, which `--from-line` needs.
     pub(super) fn finish(mut self) -> Parsed {
         self.records.sort_by_key(|found| found.place.line);
-        let notes = self.note_on_folder().into_iter().collect();
+        let notes = self.note_on_folder().into_iter().chain(self.whole_note).collect();
         Parsed {
             records: self.records,
             notes,

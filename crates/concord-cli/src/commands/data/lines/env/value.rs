@@ -183,7 +183,9 @@ impl Values<'_> {
 
     fn escape_in_double_quotes(&mut self, escaped: char) -> Result<(), &'static str> {
         match (escaped, self.dialect == Dialect::Shell) {
-            ('"' | '\\' | '$' | '`', _) | ('\'', false) => self.push(escaped),
+            ('"' | '\\' | '$', _) | ('\'', false) => self.push(escaped),
+            // python-dotenv keeps this backslash.
+            ('`', _) if self.dialect != Dialect::Python => self.push(escaped),
             ('\n', true) => {}
             (_, true) => {
                 self.push('\\');
