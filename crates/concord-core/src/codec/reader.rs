@@ -136,6 +136,8 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
+    // Inlined, it would make `number` too large for its callers to inline.
+    #[inline(never)]
     fn any_number(&mut self) -> Result<u64, DecodeError> {
         let rest = self.bytes.get(self.at..).unwrap_or_default();
         let mut value = 0;
