@@ -71,9 +71,7 @@ fn trees() -> Result<Vec<String>, Failure> {
             "concord-kv compiles {count} crates, the limit is {EMBEDDED_CRATES_MAX}"
         ));
     }
-    for remote in ["concord-handle", "concord-client"] {
-        let tree = graph::tree(&["--package", remote])?;
-        findings.extend(rules::forbidden(remote, &tree, &rules::NOT_IN_CLIENT));
-    }
+    let tree = graph::tree(&["--package", "concord-handle"])?;
+    findings.extend(rules::forbidden("concord-handle", &tree, &rules::NOT_IN_CLIENT));
     Ok(findings)
 }

@@ -270,7 +270,7 @@ mod tests {
         for (kind, req, count) in [(None, "*", 1), (Some("dev"), "^1", 1), (Some("dev"), "*", 0)] {
             let mut one = package("a");
             one.dependencies.push(Dependency {
-                name: "concord-client".into(),
+                name: "concord-checks".into(),
                 req: req.into(),
                 kind: kind.map(str::to_owned),
                 path: Some("crates".into()),

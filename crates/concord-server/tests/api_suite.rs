@@ -17,7 +17,6 @@ mod cases;
 #[path = "../../concord-net/tests/loopback/certificates.rs"]
 #[expect(dead_code, reason = "made for tests of peers, too")]
 mod certificates;
-mod client;
 mod closures;
 mod cluster;
 mod compression;

@@ -3,7 +3,7 @@
 use super::graph::{Dependency, Graph, Package};
 
 /// The workspace crates, and on which of them each may depend. All other dependencies are rejected.
-const OURS: [(&str, &[&str]); 29] = [
+const OURS: [(&str, &[&str]); 28] = [
     ("concord-allocator", &[]),
     ("concord-dns", &[]),
     ("concord-input", &[]),
@@ -59,17 +59,6 @@ const OURS: [(&str, &[&str]); 29] = [
             "concord-raft",
             "concord-net",
             "concord-audit",
-        ],
-    ),
-    (
-        "concord-client",
-        &[
-            "concord-api",
-            "concord-core",
-            "concord-query",
-            "concord-value",
-            "concord-handle",
-            "concord-remote",
         ],
     ),
     (
@@ -155,7 +144,6 @@ const OURS: [(&str, &[&str]); 29] = [
             "concord-node",
             "concord-handle",
             "concord-kv",
-            "concord-client",
             "concord-http",
             "concord-etcd",
             "concord-server",
@@ -216,12 +204,7 @@ const FOR_TESTS: [(&str, &[&str]); 9] = [
     ("concord-remote", &["concord-launch"]),
     (
         "concord-server",
-        &[
-            "concord-api",
-            "concord-checks",
-            "concord-client",
-            "concord-launch",
-        ],
+        &["concord-api", "concord-checks", "concord-launch"],
     ),
 ];
 
@@ -306,7 +289,6 @@ const RESTRICTED: [(&str, &[&str]); 30] = [
             "concord-handle",
             "concord-remote",
             "concord-sim",
-            "concord-client",
             "concord-listener",
             "concord-http",
             "concord-etcd",

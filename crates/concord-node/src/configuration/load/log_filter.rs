@@ -11,12 +11,11 @@ const LEVELS: [(&str, &[&str]); 6] = [
 ];
 
 /// The crates of the program, as far as a filter may name them.
-const CRATES: [&str; 33] = [
+const CRATES: [&str; 32] = [
     "concord_api",
     "concord_audit",
     "concord_auth",
     "concord_cli",
-    "concord_client",
     "concord_core",
     "concord_etcd",
     "concord_handle",
