@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use concord_server::{Concord, Error};
+use concord_kv::Error;
+use concord_server::Concord;
 use tokio::task::JoinSet;
 
 use crate::random::{Random, key_of};

@@ -5,7 +5,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use concord_handle::{Queue, Table};
-use concord_server::{Concord, Error, Record};
+use concord_kv::{Error, Record};
+use concord_server::Concord;
 
 use crate::writers::Failure;
 

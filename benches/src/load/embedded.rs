@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_server::{Concord, Config, Error, PeerConfig, ReadConsistency, Secret, Value};
+use concord_kv::read::ReadConsistency;
+use concord_kv::{Error, PeerConfig, Secret, Value};
+use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
 use super::driver::{Driver, Session};

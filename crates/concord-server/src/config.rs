@@ -363,7 +363,7 @@ impl Config {
         self
     }
 
-    /// Calls this function for each event of the node: see [`crate::telemetry`]. Functions from earlier calls stay, and
+    /// Calls this function for each event of the node: see [`concord_kv::telemetry`]. Functions from earlier calls stay, and
     /// all are called in order.
     #[must_use]
     pub fn on_event(mut self, hook: impl Fn(NodeId, &Event) + Send + Sync + 'static) -> Self {

@@ -59,7 +59,7 @@ use std::net::SocketAddr;
 use std::process::{Output, Stdio};
 
 use crate::process::{Cluster, Node, concord, eventually, run, run_with_input};
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

@@ -32,7 +32,7 @@ pub(crate) fn calls() -> impl Iterator<Item = (&'static str, Vec<u8>)> {
 /// Returns all remote calls, routes of HTTP and methods of etcd.
 pub(crate) fn operations() -> BTreeSet<String> {
     let mut all: BTreeSet<String> = calls().map(|(name, _)| format!("call {name}")).collect();
-    let document: Json = serde_json::from_str(&concord_server::http::openapi_json().unwrap()).unwrap();
+    let document: Json = serde_json::from_str(&concord_http::openapi_json().unwrap()).unwrap();
     for (path, methods) in document["paths"].as_object().unwrap() {
         let path = path.trim_start_matches("/api/v1/");
         all.extend(

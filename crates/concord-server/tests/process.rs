@@ -14,7 +14,7 @@ use std::process::{Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use concord_launch::{Form, Pid, Process, SECRET_FILE, Seat, Signal};
-use concord_server::client::{Client, ClientError, Request};
+use concord_remote::http::{Client, ClientError, Request};
 use serde_json::Value;
 use tempfile::TempDir;
 

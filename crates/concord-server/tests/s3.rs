@@ -19,7 +19,9 @@ mod whole;
 
 use std::path::Path;
 
-use concord_server::{Concord, Config, S3Config, S3Credentials, Secret};
+use concord_kv::Secret;
+use concord_kv::config::{S3Config, S3Credentials};
+use concord_server::{Concord, Config};
 
 use server::{KEY_ID, REGION, SECRET_KEY, Server};
 

@@ -4,7 +4,8 @@ use concord_cli::{CliError, ConfigArgs, ConfigCommand, Out, Output, StartArgs};
 use concord_kv::interface::{certificate_warnings, check_root_token};
 use tracing_subscriber::EnvFilter;
 
-use crate::{Config, ConfigError, Loaded, Loader, Overrides, Place};
+use crate::{Config, Loaded, Loader, Overrides};
+use concord_kv::config::{ConfigError, Place};
 
 /// `concord config ...`
 pub(super) fn run(command: &ConfigCommand) -> Result<(), CliError> {

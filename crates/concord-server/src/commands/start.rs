@@ -29,7 +29,8 @@ use self::systemd::Systemd;
 use super::config;
 use crate::config::{LoggingConfig, RootToken};
 use crate::os::{self, Hangups, StopSignals};
-use crate::{Concord, Config, Error, Loaded, LogFormat};
+use crate::{Concord, Config, Loaded, LogFormat};
+use concord_kv::Error;
 
 /// The exit code after a second Ctrl-C: 128 + SIGINT, as in shells.
 const INTERRUPTED: i32 = 130;

@@ -47,7 +47,7 @@ impl Overrides {
 ///     .overrides(flags)
 ///     .load()?;
 /// assert_eq!(loaded.config.node_id.map(|id| id.get()), Some(7));
-/// # Ok::<(), concord_server::ConfigError>(())
+/// # Ok::<(), concord_kv::config::ConfigError>(())
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Loader {

@@ -17,8 +17,10 @@ mod users;
 
 use std::time::Duration;
 
-use concord_server::access::{Permission, Permissions};
-use concord_server::{Concord, ErrorKind, LeaseId};
+use concord_kv::ErrorKind;
+use concord_kv::access::{Permission, Permissions};
+use concord_kv::lease::LeaseId;
+use concord_server::Concord;
 
 use crate::api_suite::cluster::Cluster;
 use crate::api_suite::patience::eventually;
@@ -177,7 +179,7 @@ async fn the_last_day_of_a_token_is_noted_and_changes_no_rights() {
     for node in 0..3 {
         let listed = cluster.node(node).tokens(None).await.unwrap();
         let day_of = |name: &str| {
-            let is_wanted = |token: &&concord_server::access::TokenInfo| {
+            let is_wanted = |token: &&concord_kv::access::TokenInfo| {
                 token.name.as_ref().is_some_and(|found| found.as_str() == name)
             };
             listed.iter().find(is_wanted).unwrap().last_used_day
@@ -332,7 +334,9 @@ async fn a_cluster_without_an_administrator_gets_a_root_token() {
 /// A node is not ready before its root token is valid.
 #[tokio::test]
 async fn a_node_that_is_ready_knows_its_first_token() {
-    use concord_server::{Config, RootToken, Secret};
+    use concord_kv::Secret;
+    use concord_kv::config::RootToken;
+    use concord_server::Config;
     for _ in 0..5 {
         let dir = tempfile::tempdir().unwrap();
         let given = RootToken::Given(Secret::new(super::cluster::ROOT));
@@ -347,7 +351,9 @@ async fn a_node_that_is_ready_knows_its_first_token() {
 /// A client can start together with its server. A root token that the cluster does not create stays unknown.
 #[tokio::test]
 async fn a_client_with_the_root_token_waits_for_its_creation() {
-    use concord_server::{Config, RootToken, Secret};
+    use concord_kv::Secret;
+    use concord_kv::config::RootToken;
+    use concord_server::Config;
     let dir = tempfile::tempdir().unwrap();
     let other = format!("sk_concord_{}A", "x".repeat(42));
     for (secret, expected) in [
@@ -372,7 +378,8 @@ async fn a_client_with_the_root_token_waits_for_its_creation() {
 /// A file for the root token is written for its owner alone, before the token is made, and read again.
 #[tokio::test]
 async fn the_root_token_can_come_from_a_file() {
-    use concord_server::{Config, RootToken};
+    use concord_kv::config::RootToken;
+    use concord_server::Config;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("root");
     let config = || {

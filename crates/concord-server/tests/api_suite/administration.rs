@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use concord_kv::access::{Permission, Permissions};
 use concord_server::Concord;
-use concord_server::access::{Permission, Permissions};
 
 use crate::api_suite::cases::{keys, put, refusal};
 

@@ -4,8 +4,11 @@ mod reads;
 
 use std::time::Duration;
 
-use concord_server::txn::key;
-use concord_server::{AuditConfig, Concord, Config, ErrorKind, Settings};
+use concord_kv::ErrorKind;
+use concord_kv::cluster::Settings;
+use concord_kv::config::AuditConfig;
+use concord_kv::txn::key;
+use concord_server::{Concord, Config};
 use serde_json::Value;
 use tempfile::TempDir;
 

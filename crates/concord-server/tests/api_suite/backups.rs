@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_core::Store;
+use concord_kv::backup::{KeepBackups, ListedBackup};
+use concord_kv::read::{Entry, ReadConsistency};
+use concord_kv::{ErrorKind, PeerConfig, Revision};
 use concord_raft::StorageError;
 use concord_raft::backup::BackupFile;
 use concord_raft::offline::{self, OfflineError, Severity, Survivor, examine};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
 use concord_raft::ports::{Clock as _, Disk};
-use concord_server::client::{Client, Request};
-use concord_server::{
-    Concord, Config, Entry, ErrorKind, KeepBackups, ListedBackup, PeerConfig, ReadConsistency, Revision,
-};
+use concord_remote::http::{Client, Request};
+use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
 use crate::api_suite::cluster::secret;

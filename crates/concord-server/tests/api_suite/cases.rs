@@ -6,7 +6,10 @@
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use concord_server::{Concord, Config, Error, NodeId, PeerConfig, Record, Secret, Value, document_to_json};
+use concord_kv::cluster::NodeId;
+use concord_kv::document::document_to_json;
+use concord_kv::{Error, PeerConfig, Record, Secret, Value};
+use concord_server::{Concord, Config};
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use serde_json::{Value as Json, json};
@@ -251,8 +254,8 @@ async fn every_case_holds_for_three_server_processes() {
 pub(crate) async fn put(
     db: &Concord,
     key: &str,
-    value: impl concord_server::IntoValue,
-) -> concord_server::Revision {
+    value: impl concord_kv::write::IntoValue,
+) -> concord_kv::Revision {
     db.put(key, value).await.unwrap().revision
 }
 

@@ -1,6 +1,9 @@
 //! Nodes in this process, on free ports, in directories that go with the test.
 
-use concord_server::{Concord, Config, NodeId, PeerConfig, RootToken, Secret};
+use concord_kv::cluster::NodeId;
+use concord_kv::config::RootToken;
+use concord_kv::{PeerConfig, Secret};
+use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
 use crate::api_suite::patience::{PATIENCE, eventually};

@@ -1,7 +1,9 @@
 //! Compressed values behave like others.
 
-use concord_server::txn::key;
-use concord_server::{Concord, IntoValue as _, Value};
+use concord_kv::Value;
+use concord_kv::txn::key;
+use concord_kv::write::IntoValue as _;
+use concord_server::Concord;
 use serde_json::{Value as Json, json};
 
 use crate::api_suite::cases::{get, keys, refusal, shown};

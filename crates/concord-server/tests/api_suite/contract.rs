@@ -8,7 +8,7 @@ use crate::api_suite::cluster::Cluster;
 use crate::api_suite::wire::send;
 
 fn document() -> Json {
-    serde_json::from_str(&concord_server::http::openapi_json().unwrap()).unwrap()
+    serde_json::from_str(&concord_http::openapi_json().unwrap()).unwrap()
 }
 
 /// D-V3-9: the OpenAPI document names what there is, and nothing else.

@@ -4,7 +4,10 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use concord_server::{Concord, Config, OpenErrorKind, PeerConfig, ReadConsistency};
+use concord_kv::PeerConfig;
+use concord_kv::error::OpenErrorKind;
+use concord_kv::read::ReadConsistency;
+use concord_server::{Concord, Config};
 
 use crate::api_suite::cluster::{Cluster, secret};
 use crate::api_suite::patience::{PATIENCE, eventually};

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use concord_server::{Concord, Conditional, Item, Revision, Write};
+use concord_kv::Revision;
+use concord_kv::write::{Conditional, Item, Write};
+use concord_server::Concord;
 use serde_json::json;
 
 use crate::api_suite::cases::{get, put, refusal, shown, ttl};

@@ -1,7 +1,10 @@
 //! What only a program that embeds a node sees: typed documents, scans to the end, temporary stores.
 
-use concord_server::txn::key;
-use concord_server::{Concord, Config, Doc, Item, OpenErrorKind, ToDoc as _};
+use concord_kv::error::OpenErrorKind;
+use concord_kv::txn::key;
+use concord_kv::write::Item;
+use concord_kv::{Doc, ToDoc as _};
+use concord_server::{Concord, Config};
 use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use concord_server::tenants::Limit;
-use concord_server::{AuditConfig, Concord, Config, ErrorKind, Secret};
+use concord_kv::config::AuditConfig;
+use concord_kv::tenants::Limit;
+use concord_kv::{ErrorKind, Secret};
+use concord_server::{Concord, Config};
 use futures::future::join_all;
 use serde_json::Value as Json;
 

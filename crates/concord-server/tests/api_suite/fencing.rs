@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use concord_server::recipes::Fence;
-use concord_server::txn::key;
-use concord_server::{Concord, Config, ErrorKind, RestoreOptions};
+use concord_kv::ErrorKind;
+use concord_kv::backup::RestoreOptions;
+use concord_kv::recipes::Fence;
+use concord_kv::txn::key;
+use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
 use crate::api_suite::patience::PATIENCE;

@@ -2,7 +2,10 @@
 
 use std::net::SocketAddr;
 
-use concord_server::{Concord, Config, NodeStatus, OpenErrorKind, PeerConfig, Readiness, Secret};
+use concord_kv::cluster::{NodeStatus, Readiness};
+use concord_kv::error::OpenErrorKind;
+use concord_kv::{PeerConfig, Secret};
+use concord_server::{Concord, Config};
 use tempfile::TempDir;
 use tokio::net::UdpSocket;
 

@@ -4,7 +4,8 @@ mod fields;
 
 use std::time::Duration;
 
-use concord_server::{Concord, IndexProgress, IndexStatus, Lookup};
+use concord_kv::index::{IndexProgress, IndexStatus, Lookup};
+use concord_server::Concord;
 use futures::TryStreamExt as _;
 use serde_json::json;
 

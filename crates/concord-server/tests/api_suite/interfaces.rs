@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use concord_kv::access::{Permission, Permissions};
+use concord_kv::backup::RestoreOptions;
 use concord_kv::{ErrorKind, RemoteConfig};
-use concord_server::{Concord, Config, EtcdConfig, HttpConfig, RestoreOptions};
+use concord_server::{Concord, Config, EtcdConfig, HttpConfig};
 use serde_json::{Value as Json, json};
 
 use crate::api_suite::patience::PATIENCE;

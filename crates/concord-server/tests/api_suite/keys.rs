@@ -2,7 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use concord_server::{Concord, IntoValue as _, Revision, Value, ValueFormat, Version};
+use concord_kv::document::ValueFormat;
+use concord_kv::read::Version;
+use concord_kv::write::IntoValue as _;
+use concord_kv::{Revision, Value};
+use concord_server::Concord;
 use serde_json::{Value as Json, json};
 
 use crate::api_suite::cases::{get, keys, put, refusal, shown, ttl};

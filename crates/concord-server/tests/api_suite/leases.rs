@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use concord_server::{Concord, Config, Item, LeaseId};
+use concord_kv::lease::LeaseId;
+use concord_kv::write::Item;
+use concord_server::{Concord, Config};
 
 use crate::api_suite::cases::{get, put, refusal};
 use crate::api_suite::cluster::Cluster;
@@ -127,7 +129,7 @@ pub(crate) async fn a_key_has_a_ttl_or_a_lease_and_not_both(db: &Concord, _: &Co
     let item = Item::new("k", "v").lease(lease.id).ttl(minute);
     let both = db.put_many([item]).await.unwrap_err();
     assert_eq!((both.code(), both.number("item")), ("invalid_request", Some(0)));
-    let step = concord_server::txn::key("k").put("v").ttl(minute).lease(lease.id);
+    let step = concord_kv::txn::key("k").put("v").ttl(minute).lease(lease.id);
     let both = db.txn().then(step).await.unwrap_err();
     assert_eq!(
         (both.code(), both.number("success")),

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use concord_server::{Concord, Config, OpenError, OpenErrorKind, PeerConfig, Readiness};
+use concord_kv::cluster::Readiness;
+use concord_kv::error::OpenErrorKind;
+use concord_kv::{OpenError, PeerConfig};
+use concord_server::{Concord, Config};
 use futures::TryStreamExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -3,7 +3,9 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
-use concord_server::{Concord, Config, PeerConfig, Readiness};
+use concord_kv::PeerConfig;
+use concord_kv::cluster::Readiness;
+use concord_server::{Concord, Config};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 

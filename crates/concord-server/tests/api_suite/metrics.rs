@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use concord_server::metrics::{Kind, families};
+use concord_http::prometheus::{Kind, families};
 use concord_server::{Concord, Config};
 
 use crate::api_suite::cluster::Cluster;

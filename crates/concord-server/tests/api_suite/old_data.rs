@@ -16,13 +16,15 @@ use concord_core::ids::{LogIndex, Term};
 use concord_core::machine::{Machine as _, Meta};
 use concord_core::trace::TraceContext;
 use concord_core::{Command, MachineVersion, Store};
+use concord_kv::PeerConfig;
+use concord_kv::backup::RestoreOptions;
 use concord_raft::DataDirectory;
 use concord_raft::log::{self, LogOptions};
 use concord_raft::offline::{Severity, examine};
 use concord_raft::os::{OsDisk, OsEntropy};
 use concord_raft::snapshot_store::SnapshotStore;
 use concord_raft::types::{Entry, Payload};
-use concord_server::{Concord, Config, PeerConfig, RestoreOptions};
+use concord_server::{Concord, Config};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use concord_server::{Concord, Config, HttpConfig, RootToken, Secret};
+use concord_kv::Secret;
+use concord_kv::config::RootToken;
+use concord_server::{Concord, Config, HttpConfig};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

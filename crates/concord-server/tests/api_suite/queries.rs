@@ -1,6 +1,8 @@
 //! Cases about queries.
 
-use concord_server::{Concord, Query, Revision};
+use concord_kv::Revision;
+use concord_kv::query::Query;
+use concord_server::Concord;
 use serde_json::json;
 
 use crate::api_suite::cases::{keys, put, refusal};

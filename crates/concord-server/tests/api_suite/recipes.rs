@@ -14,7 +14,7 @@ pub(crate) mod registry;
 
 use std::time::Duration;
 
-use concord_server::recipes::{Guard, Lock};
+use concord_kv::recipes::{Guard, Lock};
 use concord_server::{Concord, Config};
 use tempfile::TempDir;
 

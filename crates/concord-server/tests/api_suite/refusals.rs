@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use concord_kv::RemoteConfig;
-use concord_server::access::{Permission, Permissions};
-use concord_server::recipes::Rate;
-use concord_server::txn::key;
-use concord_server::{
-    Concord, Cursor, Error, IndexCursor, KeepBackups, LeaseId, QueryCursor, RestoreOptions, Revision,
-};
+use concord_kv::access::{Permission, Permissions};
+use concord_kv::backup::{KeepBackups, RestoreOptions};
+use concord_kv::index::IndexCursor;
+use concord_kv::lease::LeaseId;
+use concord_kv::query::QueryCursor;
+use concord_kv::read::Cursor;
+use concord_kv::recipes::Rate;
+use concord_kv::txn::key;
+use concord_kv::{Error, Revision};
+use concord_server::Concord;
 use futures::FutureExt as _;
 use serde_json::json;
 

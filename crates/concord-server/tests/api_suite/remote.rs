@@ -11,10 +11,12 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use concord_api::header::REVISION;
 use concord_core::Revision;
+use concord_kv::config::AuditConfig;
+use concord_kv::{ErrorKind, Watcher};
 use concord_net::tls::TlsSettings;
 use concord_remote::RemoteConfig;
 use concord_remote::http::ClientTls;
-use concord_server::{AuditConfig, Concord, Config, ErrorKind, HttpConfig, Watcher};
+use concord_server::{Concord, Config, HttpConfig};
 use futures::future::join_all;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
@@ -250,7 +252,9 @@ async fn each_call_is_audited_with_its_address_and_counted() {
     let cluster = Cluster::start_as(1, |config| config.audit(AuditConfig::new())).await;
     let db = connect([cluster.url(0)]);
     join_all((0..5).map(async |at| db.put(at.to_string(), "v").await.unwrap())).await;
-    db.lease_info(concord_server::LeaseId::new(9)).await.unwrap_err();
+    db.lease_info(concord_kv::lease::LeaseId::new(9))
+        .await
+        .unwrap_err();
     let lines = cluster.node(0).audit().query().await.unwrap().lines;
     let is_remote_put =
         |line: &&String| line.contains(r#""put""#) && line.contains(r#""source":"127.0.0.1""#);

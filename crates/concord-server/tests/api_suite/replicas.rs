@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use concord_kv::{ErrorKind, PeerConfig};
 use concord_remote::RemoteConfig;
-use concord_server::{Concord, Config, ErrorKind, PeerConfig};
+use concord_server::{Concord, Config};
 use serde_json::json;
 
 use crate::api_suite::cluster::secret;
@@ -55,7 +56,7 @@ async fn a_replica_serves_and_says_when_it_may_be_too_stale() {
 
     voter.shutdown().await.unwrap();
     for db in [&replica, &remote] {
-        let is_stale = |error: &concord_server::Error| {
+        let is_stale = |error: &concord_kv::Error| {
             error.kind() == ErrorKind::NotReady && error.message().contains("staler than the bound of 50 ms")
         };
         eventually("the read is refused", async || {

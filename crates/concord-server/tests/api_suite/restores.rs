@@ -3,9 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use concord_kv::backup::RestoreOptions;
 use concord_kv::backup::RestoredPolicy;
-use concord_server::client::{Client, Request};
-use concord_server::{AuditConfig, Concord, Config, ErrorKind, RestoreOptions, Value};
+use concord_kv::config::AuditConfig;
+use concord_kv::{ErrorKind, Value};
+use concord_remote::http::{Client, Request};
+use concord_server::{Concord, Config};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 

@@ -1,6 +1,7 @@
 //! Which revision an answer names: the one that it shows, so that a watch from behind it misses nothing.
 
-use concord_server::{Concord, ErrorKind, Revision};
+use concord_kv::{ErrorKind, Revision};
+use concord_server::Concord;
 use serde_json::json;
 
 use crate::api_suite::cluster::Cluster;

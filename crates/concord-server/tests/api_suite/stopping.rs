@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use concord_server::{Concord, Config, HttpConfig, Readiness};
+use concord_kv::cluster::Readiness;
+use concord_server::{Concord, Config, HttpConfig};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 

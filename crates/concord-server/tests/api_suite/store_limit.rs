@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use concord_server::{Concord, Config, Error, ErrorKind};
+use concord_kv::{Error, ErrorKind};
+use concord_server::{Concord, Config};
 
 use crate::api_suite::cluster::Cluster;
 use crate::api_suite::patience::eventually;

@@ -3,8 +3,9 @@
 mod http;
 mod recipes;
 
-use concord_server::tenants::{Limit, Quota};
-use concord_server::{Concord, ErrorKind};
+use concord_kv::ErrorKind;
+use concord_kv::tenants::{Limit, Quota};
+use concord_server::Concord;
 
 use crate::api_suite::access::READ;
 use crate::api_suite::cluster::Cluster;
@@ -150,7 +151,7 @@ async fn d_sec_8_usage_is_what_the_keys_are() {
     let mut watch = acme
         .watch()
         .key("acme:4")
-        .kinds(&[concord_server::ChangeKind::Expire])
+        .kinds(&[concord_kv::watch::ChangeKind::Expire])
         .await
         .unwrap();
     acme.put("acme:4", "gone soon")
@@ -493,7 +494,7 @@ async fn d_sec_1_tenants_are_the_clusters() {
     );
     assert_eq!(exports[0].1[0].quota.max_keys, Limit::AtMost(7));
     for export in &exports {
-        let keys = |tenants: &[concord_server::tenants::Tenant]| {
+        let keys = |tenants: &[concord_kv::tenants::Tenant]| {
             tenants
                 .iter()
                 .map(|tenant| (tenant.id.clone(), tenant.usage.keys))

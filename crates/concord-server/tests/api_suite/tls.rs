@@ -5,8 +5,10 @@ mod revoked;
 
 use std::time::Duration;
 
+use concord_kv::PeerConfig;
+use concord_kv::error::OpenErrorKind;
 use concord_net::tls::{TlsSettings, Trust, client_config};
-use concord_server::{Concord, Config, EtcdConfig, HttpConfig, OpenErrorKind, PeerConfig};
+use concord_server::{Concord, Config, EtcdConfig, HttpConfig};
 use reqwest::StatusCode;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use concord_server::txn::{StepResult, Transacted, Transaction, between, key, prefix};
-use concord_server::{Concord, Record, Revision};
+use concord_kv::txn::{StepResult, Transacted, Transaction, between, key, prefix};
+use concord_kv::{Record, Revision};
+use concord_server::Concord;
 use serde_json::{Value as Json, json};
 
 use crate::api_suite::cases::{keys, put, refusal, shown};

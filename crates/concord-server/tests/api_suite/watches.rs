@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use concord_server::{ChangeKind, Concord, Config, Position, Revision, WatchEvent, Watcher};
+use concord_kv::watch::{ChangeKind, Position, WatchEvent};
+use concord_kv::{Revision, Watcher};
+use concord_server::{Concord, Config};
 use serde_json::{Value as Json, json};
 
 use crate::api_suite::cases::{get, put, refusal, shown};

@@ -295,7 +295,7 @@ async fn a_server_waits_for_the_owner_and_then_serves_http_and_guests() {
         .await
         .unwrap();
     assert!(guest.is_guest() && guest.exists("k").await.unwrap().data);
-    let request = concord_server::client::Request::get("/metrics");
+    let request = concord_remote::http::Request::get("/metrics");
     let metrics = crate::process::client(&[address]).send(&request).await.unwrap();
     assert!(String::from_utf8_lossy(&metrics.body).contains("concord_guests 1"));
     guest.shutdown().await.unwrap();

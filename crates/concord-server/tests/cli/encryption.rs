@@ -195,7 +195,7 @@ async fn an_embedded_node_takes_its_key_from_the_environment() {
     let db = Setup::from_variables(variables).unwrap().start().await.unwrap();
     let file = format!("{data}/backups/{}", db.backups().create().await.unwrap().name);
     says("", &["backup", "verify", &file], 10, &id);
-    let options = concord_server::RestoreOptions::default();
+    let options = concord_kv::backup::RestoreOptions::default();
     db.backups()
         .restore_file(Path::new(&file), options)
         .await

@@ -3,7 +3,7 @@
 use std::fs;
 
 use concord_launch::{SECRET_FILE, Signal};
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::{Value, json};
 
 use crate::cli::{fails, ok, stderr, stdout};

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Output;
 
-use concord_server::config::RootToken;
-use concord_server::{Concord, Config, Secret};
+use concord_kv::Secret;
+use concord_kv::config::RootToken;
+use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
 use crate::process::concord;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use concord_checks::random::Random;
 use concord_kv::mirror::Status;
+use concord_remote::http::Request;
 use concord_server::Concord;
-use concord_server::client::Request;
 use futures::TryStreamExt as _;
 use rustix::process::Signal;
 use serde_json::json;

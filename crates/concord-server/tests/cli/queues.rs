@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use concord_kv::{Concord, RemoteConfig};
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::{Value, json};
 
 use crate::cli::{fails, ok, stderr};

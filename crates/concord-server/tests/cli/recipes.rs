@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::process::{Child, ChildStdout, Stdio};
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::io::copy_bidirectional;

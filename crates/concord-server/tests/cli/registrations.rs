@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use rustix::process::{Signal, kill_process_group};
 use serde_json::{Value, json};
 

@@ -180,7 +180,7 @@ async fn an_import_passes_the_size_limit_of_a_gateway() {
         if body.len() > 10_000 {
             return (StatusCode::PAYLOAD_TOO_LARGE, "<html>too large</html>").into_response();
         }
-        let request = concord_server::client::Request::post("/api/v1/kv/bulk").body("application/json", body);
+        let request = concord_remote::http::Request::post("/api/v1/kv/bulk").body("application/json", body);
         let answer = client.send(&request.idempotent(None)).await.unwrap();
         (
             [("x-concord-revision", "1"), ("content-type", "application/json")],

@@ -3,7 +3,7 @@
 //! A new node has only an empty state to keep, so the tests of memory use [`age`] too.
 
 use concord_launch::Signal;
-use concord_server::client::{Client, Request};
+use concord_remote::http::{Client, Request};
 use serde_json::Value;
 
 use crate::cluster::alone;

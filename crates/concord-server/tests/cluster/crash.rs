@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 
 use crate::cluster::alone;
 use crate::cluster::load::Load;
@@ -178,7 +178,7 @@ async fn killing_a_single_node_loses_no_acknowledged_write() {
 /// Claim: a minority refuses writes without having written, and serves `eventual` reads.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_quorum_refuses_writes_and_still_reads() {
-    use concord_server::client::Request;
+    use concord_remote::http::Request;
     let _alone = alone().await;
     let mut cluster = Cluster::start(3).await;
     let put = Request::put("/api/v1/kv/a").body("text/plain", "1".into());

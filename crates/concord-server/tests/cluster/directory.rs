@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::Output;
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 
 use crate::cluster::alone;
 use crate::cluster::load::Load;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_kv::txn::key;
 use concord_kv::{Concord, RemoteConfig};
-use concord_server::client::{Client, Request};
+use concord_remote::http::{Client, Request};
 use serde_json::Value as Json;
 
 use crate::cluster::alone;

@@ -14,7 +14,7 @@ use concord_kv::access::{Permission, Permissions};
 use concord_kv::txn::{key, prefix};
 use concord_kv::write::Item;
 use concord_kv::{Concord, ErrorKind, RemoteConfig};
-use concord_server::client::{Client, Request};
+use concord_remote::http::{Client, Request};
 use futures::future::join_all;
 
 use crate::cluster::alone;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use concord_server::client::{Client, ClientError, Request};
+use concord_remote::http::{Client, ClientError, Request};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;

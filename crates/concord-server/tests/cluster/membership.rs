@@ -1,6 +1,6 @@
 //! Members that come, go, or come back without their memory.
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::Value;
 
 use crate::cluster::alone;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
-use concord_server::client::{Client, Request};
+use concord_remote::http::{Client, Request};
 use reqwest::header::HeaderValue;
 use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use futures::future::join_all;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use concord_checks::random::Random;
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use tokio::time::MissedTickBehavior;
 
 use crate::cluster::alone;

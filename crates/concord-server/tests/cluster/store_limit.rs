@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_server::client::{Client, ClientError, Request};
+use concord_remote::http::{Client, ClientError, Request};
 use serde_json::{Value, json};
 
 use crate::cluster::aging::{self, Event, age};

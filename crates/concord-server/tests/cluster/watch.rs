@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::Value;
 
 use crate::cluster::alone;

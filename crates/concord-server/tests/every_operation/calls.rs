@@ -4,8 +4,9 @@
 //! A remote handle in this process would add its own copies of the answer.
 
 use concord_kv::interface::room;
+use concord_kv::lease::LeaseId;
 use concord_kv::txn::prefix;
-use concord_server::{Error, LeaseId, Revision};
+use concord_kv::{Error, Revision};
 
 use super::client::Answer;
 use super::store::Store;

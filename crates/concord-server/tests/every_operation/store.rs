@@ -13,10 +13,11 @@ use std::time::Duration;
 
 use concord_kv::access::{Permission, Permissions};
 use concord_kv::interface::clients::{HostedOptions, HostedWorker};
+use concord_kv::lease::LeaseId;
 use concord_kv::txn::prefix;
 use concord_kv::write::Item;
 use concord_kv::{Doc, Revision};
-use concord_server::{Concord, Config, EtcdConfig, LeaseId};
+use concord_server::{Concord, Config, EtcdConfig};
 use serde_json::json;
 use tempfile::TempDir;
 

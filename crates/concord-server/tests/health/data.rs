@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use concord_kv::testing::Cluster as InProcess;
 use concord_kv::{Concord, Config};
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::{Value, json};
 
 use super::scene::{Scene, put, unique};

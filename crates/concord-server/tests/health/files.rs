@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 
 use super::scene::{Scene, put, unique, within};
 use super::{Checked as _, FAILS_FOR, Line, Row, Verified};

@@ -9,7 +9,7 @@ use concord_checks::random::Random;
 use concord_launch::{SECRET_FILE, Signal};
 use concord_raft::os::OsDisk;
 use concord_raft::snapshot_store::SnapshotStore;
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::Value;
 
 use super::scene::{Scene, put, unique, within};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use concord_checks::random::Random;
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::Value;
 
 use super::Checked;

@@ -1,6 +1,9 @@
 //! Servers that refuse, break off and are not there; and what is left behind, which is nothing.
 
-use concord_server::{Concord, ErrorKind, RestoreOptions, S3Credentials, Secret};
+use concord_kv::backup::RestoreOptions;
+use concord_kv::config::S3Credentials;
+use concord_kv::{ErrorKind, Secret};
+use concord_server::Concord;
 use tempfile::TempDir;
 
 use crate::s3::server::{Fault, KEY_ID, SECRET_KEY, Server};
@@ -19,7 +22,7 @@ fn wrong(id: &str) -> S3Credentials {
 
 /// That says where, why and what to do, and no secret.
 #[track_caller]
-fn assert_told(error: &concord_server::Error, parts: &[&str]) {
+fn assert_told(error: &concord_kv::Error, parts: &[&str]) {
     let told = format!("{error} {error:?}");
     assert_eq!(error.kind(), ErrorKind::BackupFailed, "{told}");
     for part in parts {

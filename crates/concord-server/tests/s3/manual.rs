@@ -62,7 +62,7 @@ impl Scene {
         let node = &*cluster.node(1);
         ready(node).await;
         succeeded(run(node, &["put", "k", "v"])).unwrap();
-        let request = concord_server::client::Request::get("/api/v1/archived?revision=2");
+        let request = concord_remote::http::Request::get("/api/v1/archived?revision=2");
         node.client().send(&request).await.unwrap();
         let name = succeeded(run(node, &["backup", "create"])).unwrap();
         let read = |file: std::path::PathBuf| {
@@ -126,7 +126,7 @@ impl Scene {
         let code = eventually(example, async || match process.ended() {
             Some(exit) => Some(exit.code()),
             None if example.starts_with("start") => server
-                .send(&concord_server::client::Request::get("/ready"))
+                .send(&concord_remote::http::Request::get("/ready"))
                 .await
                 .ok()
                 .map(|_| Some(0)),

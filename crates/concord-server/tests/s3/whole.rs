@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use concord_kv::ErrorKind;
+use concord_kv::backup::{KeepBackups, RestoreOptions};
+use concord_kv::telemetry::Event;
 use concord_raft::backup::BackupName;
-use concord_server::{Concord, Config, ErrorKind, KeepBackups, RestoreOptions, telemetry::Event};
+use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
 use crate::s3::server::Server;

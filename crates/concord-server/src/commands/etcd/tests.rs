@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::flags::Effect;
 use super::*;
-use crate::Start;
+use concord_kv::config::Start;
 
 /// The flags of `etcd --help` of 3.5.1, and those of later releases of 3.5 and of 3.6.
 const OF_ETCD: &str = include_str!("../../../tests/testdata/etcd-flags.txt");

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use concord_cli::CliError;
 use tokio::sync::Mutex;
 
-use crate::{Concord, Config, Loaded, Place};
+use crate::{Concord, Config, Loaded};
+use concord_kv::config::Place;
 
 /// Loads the configuration again, from the sources of the start.
 pub(in crate::commands) type Load = Box<dyn Fn() -> Result<Loaded, CliError> + Send + Sync>;

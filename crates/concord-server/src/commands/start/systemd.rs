@@ -16,8 +16,9 @@ use std::time::Duration;
 use concord_raft::{NodeStatus, Role};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::Concord;
 use crate::os::{self, NotifySocket};
-use crate::{Concord, Readiness};
+use concord_kv::cluster::Readiness;
 
 /// How long a start waits for what the node cannot do alone. The other nodes of a new cluster may be started only after
 /// `systemctl start` has returned on this one.

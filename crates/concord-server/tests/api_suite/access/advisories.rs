@@ -3,15 +3,17 @@
 
 use std::time::Duration;
 
-use concord_server::txn::{Transaction, key};
-use concord_server::{Concord, ErrorKind, IntoValue as _};
+use concord_kv::ErrorKind;
+use concord_kv::txn::{Transaction, key};
+use concord_kv::write::IntoValue as _;
+use concord_server::Concord;
 use futures::TryStreamExt as _;
 
 use super::{EDIT, confined};
 use crate::api_suite::cluster::{Cluster, ROOT};
 use crate::api_suite::wire::send;
 
-fn kind<T>(outcome: Result<T, concord_server::Error>) -> Option<ErrorKind> {
+fn kind<T>(outcome: Result<T, concord_kv::Error>) -> Option<ErrorKind> {
     outcome.err().map(|error| error.kind())
 }
 
@@ -246,7 +248,7 @@ async fn cve_2025_58457_backups_need_more_than_reading_everything() {
         kind(backups.remove(&made.name).await),
         kind(
             backups
-                .clean_up(concord_server::KeepBackups::default(), true)
+                .clean_up(concord_kv::backup::KeepBackups::default(), true)
                 .await,
         ),
     ];
@@ -263,7 +265,7 @@ async fn cve_2025_58457_backups_need_more_than_reading_everything() {
 /// Revoking a lease deletes its keys, so a token without the permission to delete cannot use the leases of others.
 #[tokio::test]
 async fn a_lease_with_keys_of_others_needs_delete_permission_to_be_revoked() {
-    use concord_server::access::{Permission, Permissions};
+    use concord_kv::access::{Permission, Permissions};
     let cluster = Cluster::start(1).await;
     let db = cluster.node(0);
     let writes = Permissions::of(&[Permission::Read, Permission::Write]);

@@ -1,7 +1,9 @@
 //! Where the rights of a token begin and end: at one key, at all keys, in the past, and during a watch.
 
 use concord_core::Revision;
-use concord_server::{AuditConfig, Concord, Config, ErrorKind};
+use concord_kv::ErrorKind;
+use concord_kv::config::AuditConfig;
+use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
 use super::confined;

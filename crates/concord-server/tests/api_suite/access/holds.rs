@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use concord_server::access::{Permission, Permissions};
-use concord_server::{Concord, ErrorKind};
+use concord_kv::ErrorKind;
+use concord_kv::access::{Permission, Permissions};
+use concord_server::Concord;
 
 use super::confined;
 use crate::api_suite::cluster::Cluster;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use concord_kv::Secret;
+use concord_server::Concord;
 use concord_server::config::EtcdConfig;
-use concord_server::{Concord, Secret};
 use serde_json::json;
 
 use super::paths::ask;

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use concord_kv::backup::RestoreOptions;
 use concord_kv::backup::RestoredPolicy;
+use concord_kv::config::{AuthMode, ConfigErrorKind, RootToken, TlsSettings};
+use concord_kv::{PeerConfig, Secret};
 use concord_server::config::EtcdConfig;
-use concord_server::{
-    AuthMode, Concord, Config, ConfigErrorKind, HttpConfig, PeerConfig, RestoreOptions, RootToken, Secret,
-    TlsSettings,
-};
+use concord_server::{Concord, Config, HttpConfig};
 
 use crate::api_suite::cluster::{ROOT, secret};
 use crate::api_suite::patience::{PATIENCE, eventually};

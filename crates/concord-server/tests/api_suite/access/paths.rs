@@ -118,7 +118,7 @@ async fn every_path_authenticates_its_caller() {
     // tidy-allow(sleep): the end of a token is a matter of time.
     tokio::time::sleep(Duration::from_millis(20)).await;
 
-    let document: Json = serde_json::from_str(&concord_server::http::openapi_json().unwrap()).unwrap();
+    let document: Json = serde_json::from_str(&concord_http::openapi_json().unwrap()).unwrap();
     let mut routes = BTreeMap::new();
     for (path, methods) in document["paths"].as_object().unwrap() {
         for method in methods.as_object().unwrap().keys() {

@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 
 use concord_core::error::Detail;
+use concord_kv::backup::RestoreOptions;
 use concord_kv::backup::RestoredPolicy;
-use concord_server::{Concord, Config, Error, ErrorKind, RestoreOptions};
+use concord_kv::{Error, ErrorKind};
+use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
 use super::READ;

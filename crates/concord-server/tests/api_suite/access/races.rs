@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use concord_server::ErrorKind;
+use concord_kv::ErrorKind;
 
 use super::{EDIT, READ, confined};
 use crate::api_suite::cluster::Cluster;

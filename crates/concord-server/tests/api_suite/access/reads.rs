@@ -1,6 +1,8 @@
 //! Reads that leave out what may not be seen.
 
-use concord_server::{Concord, IntoValue as _, Page};
+use concord_kv::read::Page;
+use concord_kv::write::IntoValue as _;
+use concord_server::Concord;
 use futures::TryStreamExt as _;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -70,7 +72,7 @@ async fn scans_queries_lookups_and_counts_show_what_may_be_seen() {
     assert_eq!(found, ["a:06", "a:07", "b:07", "c:07", "a:08"]);
     let past = reader
         .scan()
-        .revision(concord_server::Revision::new(10))
+        .revision(concord_kv::Revision::new(10))
         .await
         .unwrap();
     assert!(
@@ -202,8 +204,8 @@ proptest! {
                     1 => who.delete(key).return_previous().await.map(drop),
                     2 => who.put_many([(*key, "x"), ("b:1", "y")]).await.map(drop),
                     _ => {
-                        let txn = who.txn().when(concord_server::txn::key(*key).is_absent());
-                        txn.otherwise(concord_server::txn::key(*key).put("t")).await.map(drop)
+                        let txn = who.txn().when(concord_kv::txn::key(*key).is_absent());
+                        txn.otherwise(concord_kv::txn::key(*key).put("t")).await.map(drop)
                     }
                 };
                 let is_allowed = !is_reader && matches(key) && (*what != 2 || matches("b:1"));

@@ -4,9 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use concord_core::Revision;
+use concord_kv::ErrorKind;
+use concord_kv::access::{Permission, Permissions};
+use concord_kv::backup::RestoreOptions;
 use concord_kv::backup::RestoredPolicy;
-use concord_server::access::{Permission, Permissions};
-use concord_server::{Concord, ErrorKind, RestoreOptions};
+use concord_server::Concord;
 use tempfile::TempDir;
 
 use super::bounds::{open, put, tenant};

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use concord_core::KeyRange;
-use concord_server::access::Permissions;
-use concord_server::{Concord, Config, Secret};
+use concord_kv::Secret;
+use concord_kv::access::Permissions;
+use concord_server::{Concord, Config};
 
 use crate::api_suite::cluster::Cluster;
 use crate::api_suite::wire::{Reply, send};

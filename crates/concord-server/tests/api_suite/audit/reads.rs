@@ -1,6 +1,7 @@
 //! Audit lines of reads, backups and rejected requests.
 
-use concord_server::{RootToken, Secret};
+use concord_kv::Secret;
+use concord_kv::config::RootToken;
 
 use super::*;
 use crate::api_suite::cluster::ROOT;

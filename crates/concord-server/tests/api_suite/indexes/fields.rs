@@ -1,7 +1,9 @@
 //! Cases about indexes of several fields, and about the records that an index rejects.
 
-use concord_server::access::{Permission, Permissions};
-use concord_server::{Concord, IndexValue, RestoreOptions};
+use concord_kv::access::{Permission, Permissions};
+use concord_kv::backup::RestoreOptions;
+use concord_kv::index::IndexValue;
+use concord_server::Concord;
 use serde_json::json;
 
 use super::found;

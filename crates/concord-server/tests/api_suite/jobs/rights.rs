@@ -1,6 +1,6 @@
 //! What a token may do with queues over HTTP.
 
-use concord_server::access::{Permission, Permissions};
+use concord_kv::access::{Permission, Permissions};
 use serde_json::{Value, json};
 
 use super::{Worker, enqueue};

@@ -1,6 +1,6 @@
 //! The data directory and the backups of each release open whole: I24. `testdata/README.md` says how they were made.
 
-use concord_server::RestoreOptions;
+use concord_kv::backup::RestoreOptions;
 use tempfile::TempDir;
 
 use super::{answers_as_before, directory, facts, is_raised, open, replays_to_the_byte, testdata};

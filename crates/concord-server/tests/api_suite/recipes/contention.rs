@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use concord_server::ErrorKind;
+use concord_kv::ErrorKind;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
 

@@ -1,7 +1,7 @@
 //! The election.
 
+use concord_kv::ErrorKind;
 use concord_server::Concord;
-use concord_server::ErrorKind;
 use futures::TryStreamExt as _;
 
 use super::{LONG, soon, take_away, until};

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use concord_server::recipes::Fence;
-use concord_server::txn::key;
-use concord_server::{Concord, Revision};
+use concord_kv::Revision;
+use concord_kv::recipes::Fence;
+use concord_kv::txn::key;
+use concord_server::Concord;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 
@@ -168,7 +169,7 @@ async fn waiters_get_the_lock_in_order() {
     db.shutdown().await.unwrap();
 }
 
-fn lock_of(db: &Concord) -> concord_server::recipes::Lock {
+fn lock_of(db: &Concord) -> concord_kv::recipes::Lock {
     db.lock("fair")
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use concord_server::recipes::{Decision, Rate, RateLimiter};
+use concord_kv::recipes::{Decision, Rate, RateLimiter};
 
 use super::{open, soon};
 

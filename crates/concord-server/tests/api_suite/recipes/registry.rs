@@ -1,7 +1,7 @@
 //! The service registry.
 
+use concord_kv::recipes::Instance;
 use concord_server::Concord;
-use concord_server::recipes::Instance;
 use futures::TryStreamExt as _;
 
 use super::{LONG, open, soon, until};

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use concord_core::Revision;
+use concord_kv::Error;
 use concord_remote::http::ClientError;
 use concord_remote::{Attempt, Calls, Delivery, Link};
-use concord_server::{Concord, Error};
+use concord_server::Concord;
 use futures::stream::{self, BoxStream, StreamExt as _};
 
 use super::input::answers;

@@ -7,8 +7,9 @@ use concord_api::calls::{BATCH_CALLS_MAX, Call, FRAME_HEAD_BYTES, FrameHead, MED
 use concord_checks::fuzz::Fuzz;
 use concord_core::wire::{Input, Wire as _};
 use concord_kv::interface::answer_call;
-use concord_server::txn::key;
-use concord_server::{Concord, Error, ErrorKind};
+use concord_kv::txn::key;
+use concord_kv::{Error, ErrorKind};
+use concord_server::Concord;
 
 use super::gateway::Gateway;
 use crate::api_suite::cluster::Cluster;

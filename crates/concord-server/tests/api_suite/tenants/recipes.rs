@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use concord_server::recipes::{Decision, Rate};
-use concord_server::{Concord, ErrorKind};
+use concord_kv::ErrorKind;
+use concord_kv::recipes::{Decision, Rate};
+use concord_server::Concord;
 use futures::{StreamExt as _, pin_mut};
 use serde_json::Value as Json;
 
@@ -73,7 +74,7 @@ async fn recipes_of_a_tenant_stay_among_its_keys() {
         let tenants = db.tenants();
         tenants
             .create(id)
-            .max_ops_per_sec(concord_server::tenants::Limit::Unlimited)
+            .max_ops_per_sec(concord_kv::tenants::Limit::Unlimited)
             .await
             .unwrap();
     }

@@ -14,7 +14,7 @@ impl Node {
         let mut config = Config::at(dir.path())
             .http_config(HttpConfig::new("127.0.0.1:0").tls(tls))
             .with_auth()
-            .root_token(concord_server::RootToken::Given(concord_server::Secret::new(
+            .root_token(concord_kv::config::RootToken::Given(concord_kv::Secret::new(
                 ROOT,
             )));
         config.auth_by_certificate = by_certificate;
@@ -182,7 +182,7 @@ async fn ghsa_3wh4_the_listener_for_metrics_is_no_laxer() {
         .metrics("127.0.0.1:0")
         .with_auth()
         .auth_by_certificate()
-        .root_token(concord_server::RootToken::Given(concord_server::Secret::new(
+        .root_token(concord_kv::config::RootToken::Given(concord_kv::Secret::new(
             ROOT,
         )));
     let db = Concord::open(config).await.unwrap();

@@ -322,7 +322,7 @@ async fn a_guest_answers_every_route_and_takes_over_from_a_killed_owner() {
     );
     owner.line();
     let server = Server::start(dir);
-    let document: Value = serde_json::from_str(&concord_server::http::openapi_json().unwrap()).unwrap();
+    let document: Value = serde_json::from_str(&concord_http::openapi_json().unwrap()).unwrap();
     for (path, methods) in document["paths"].as_object().unwrap() {
         for method in methods.as_object().unwrap().keys() {
             let line = format!("{} {}", method.to_uppercase(), path.replace(['{', '}'], ""));

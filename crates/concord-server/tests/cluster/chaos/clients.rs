@@ -16,7 +16,7 @@ use concord_core::{
     Command, Compare, Key, KeyRange, Keys, LeaseId, Lifetime, Millis, Operation, Operator, PutItem, Record,
     Rejection, Reply, Test, Txn, Value,
 };
-use concord_server::client::{Client as Http, ClientError, Request};
+use concord_remote::http::{Client as Http, ClientError, Request};
 use parking_lot::Mutex;
 
 use super::requests;

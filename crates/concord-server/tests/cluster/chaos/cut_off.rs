@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use concord_checks::random::Random;
-use concord_server::client::Request;
+use concord_remote::http::Request;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, Signal, prlimit};
 

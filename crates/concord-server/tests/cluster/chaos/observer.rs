@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_server::client::Client;
+use concord_remote::http::Client;
 use parking_lot::Mutex;
 
 use crate::process::status;

@@ -9,7 +9,7 @@ use concord_core::{
     Command, Compare, Condition, Key, Keys, Lifetime, Operation, OperationResult, Record, Rejection, Reply,
     StoredRecord, StoredValue, Test, TxnOutcome,
 };
-use concord_server::client::{Answer, ClientError, Request, key_path};
+use concord_remote::http::{Answer, ClientError, Request, key_path};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

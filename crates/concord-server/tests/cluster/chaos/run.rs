@@ -13,7 +13,7 @@ use concord_checks::history::{Action, History};
 use concord_checks::random::Random;
 use concord_checks::watches::{State, Watches};
 use concord_core::Revision;
-use concord_server::client::{Client as Http, Request};
+use concord_remote::http::{Client as Http, Request};
 use serde_json::Value;
 use tokio::task::JoinHandle;
 

@@ -7,7 +7,7 @@ use concord_api::{ChangesBody, EventBody, RecordBody, RemovalBody};
 use concord_checks::watches::{Event, Watches};
 use concord_core::Record;
 use concord_core::view::ChangeKind;
-use concord_server::client::{Client, Request};
+use concord_remote::http::{Client, Request};
 
 const PAUSE: Duration = Duration::from_millis(20);
 

@@ -8,7 +8,9 @@ use concord_core::KeyRange;
 use concord_kv::RemoteConfig;
 use concord_kv::access::Permission;
 use concord_kv::interface::answer_call;
-use concord_server::{Concord, Error, ErrorKind, LeaseId};
+use concord_kv::lease::LeaseId;
+use concord_kv::{Error, ErrorKind};
+use concord_server::Concord;
 use tonic_prost::ProstCodec;
 
 use super::cases::Case;

@@ -6,7 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use concord_core::Revision;
-use concord_server::{AuditConfig, Concord, Config, EtcdConfig, LeaseId, RestoreOptions, RootToken, Secret};
+use concord_kv::Secret;
+use concord_kv::backup::RestoreOptions;
+use concord_kv::config::{AuditConfig, RootToken};
+use concord_kv::lease::LeaseId;
+use concord_server::{Concord, Config, EtcdConfig};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
