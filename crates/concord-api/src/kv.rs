@@ -172,21 +172,6 @@ pub struct TouchAnswer {
     pub expires_at: Option<u64>,
 }
 
-/// An increment.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct IncrementBody {
-    /// The whole number to add. Can be negative. Default: 1.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schema(value_type = Option<i64>))]
-    pub delta: Option<Box<RawValue>>,
-    /// The new time to live. If it is missing or null, the key keeps its deadline.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::schema::DurationBody>))]
-    pub ttl: Option<Box<RawValue>>,
-}
-
 /// The result of an increment.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

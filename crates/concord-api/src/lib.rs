@@ -46,15 +46,12 @@ pub use self::kv::*;
 pub use self::lease::{GrantBody, LeaseBody};
 pub use self::lock::{AcquireBody, HeldBody};
 pub use self::ok::OkBody;
-pub use self::params::{ConditionParams, Consistency, Order, ReadParams};
+pub use self::params::{ConditionParams, Consistency, Order};
 pub use self::record::{InvalidRecord, KeyBody, RecordBody, TtlBody};
 pub use self::scan::{ScanAnswer, ScanParams};
 #[cfg(feature = "schema")]
 pub use self::schema::*;
-pub use self::txn::{
-    CompareBody, DeleteStep, GetStep, OperationBody, OperatorBody, PutStep, ResultBody, TouchStep,
-    TouchedBody, TxnAnswer, TxnBody,
-};
+pub use self::txn::{DeleteStep, GetStep, OperatorBody, TouchStep, TouchedBody};
 pub use self::value::{Format, ValueBody, present};
 pub use self::watch::{ChangesBody, EventBody, RemovalBody, WatchParams};
 pub use self::writer::write_json;

@@ -20,21 +20,6 @@ pub enum Consistency {
     Eventual,
 }
 
-/// The parameters of every read.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::IntoParams))]
-#[cfg_attr(feature = "schema", into_params(parameter_in = Query))]
-#[serde(deny_unknown_fields, default)]
-pub struct ReadParams {
-    /// `strong`, `leader` (default) or `eventual`.
-    #[cfg_attr(feature = "schema", param(inline))]
-    pub consistency: Option<Consistency>,
-    /// Wait until this node has applied this revision.
-    pub min_revision: Option<u64>,
-    /// The maximum time to wait, such as `5s`.
-    pub timeout: Option<String>,
-}
-
 /// The order of the results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

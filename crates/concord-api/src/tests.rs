@@ -7,7 +7,7 @@ use concord_core::value::Value;
 use concord_value::document_from_json;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::to_raw_value;
 
 use super::*;
 
@@ -155,62 +155,6 @@ fn events_keep_their_kind_and_their_deadline() {
     assert_eq!(removal.key.read().unwrap().as_bytes(), [255]);
 }
 
-#[test]
-fn a_transaction_lists_only_what_is_set() {
-    let raw = |json| RawValue::from_string(String::from(json)).unwrap();
-    let body = TxnBody {
-        compare: vec![CompareBody {
-            key: Some("a".to_owned()),
-            value: Some(raw("null")),
-            ..CompareBody::default()
-        }],
-        failure: vec![OperationBody::Get(GetStep {
-            prefix: Some("a".to_owned()),
-            ..GetStep::default()
-        })],
-        success: vec![
-            OperationBody::Put(PutStep {
-                format: Some(Format::Text),
-                key: "a".to_owned(),
-                ttl: Some(raw("30")),
-                value: raw(r#""x""#),
-                ..PutStep::default()
-            }),
-            OperationBody::Touch(TouchStep {
-                key: "a".to_owned(),
-                ttl: raw("null"),
-            }),
-        ],
-    };
-    let read: TxnBody = sent(
-        &body,
-        r#"{"compare":[{"key":"a","value":null}],"failure":[{"get":{"prefix":"a"}}],"success":[{"put":{"format":"text","key":"a","ttl":30,"value":"x"}},{"touch":{"key":"a","ttl":null}}]}"#,
-    );
-    assert_eq!(read.compare[0].value.as_ref().unwrap().get(), "null");
-}
-
-#[test]
-fn results_of_steps_stand_under_their_names() {
-    let record = record(Value::text("x"));
-    let answer = TxnAnswer {
-        succeeded: true,
-        revision: 9,
-        results: vec![
-            ResultBody::Put { previous: None },
-            ResultBody::Touch(None),
-            ResultBody::Get {
-                records: vec![RecordBody::without_value(&record)],
-                more: false,
-            },
-        ],
-    };
-    let read: TxnAnswer<'_> = sent(
-        &answer,
-        r#"{"succeeded":true,"revision":9,"results":[{"put":{"previous":null}},{"touch":null},{"get":{"records":[{"key":"a/1","create_revision":3,"mod_revision":9,"version":2}],"more":false}}]}"#,
-    );
-    assert!(matches!(read.results[1], ResultBody::Touch(None)));
-}
-
 /// The server writes an answer for every read, so only a document may need memory besides the answer itself.
 #[test]
 fn a_record_is_written_without_an_allocation() {
@@ -246,13 +190,4 @@ fn no_value_is_in_the_debug_text() {
     assert!(!format!("{received:?}").contains("hunter2"));
     let value = to_raw_value("hunter2").unwrap();
     assert!(!format!("{:?}", PutBody::new(&value, Format::Text)).contains("hunter2"));
-    let compare = CompareBody {
-        value: Some(value.clone()),
-        ..CompareBody::default()
-    };
-    let put = PutStep {
-        value,
-        ..PutStep::default()
-    };
-    assert!(!format!("{compare:?} {put:?}").contains("hunter2"));
 }

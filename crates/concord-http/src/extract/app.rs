@@ -145,7 +145,7 @@ pub(crate) fn consistency(named: Option<Consistency>) -> ReadConsistency {
     }
 }
 
-/// The parameters of every read. `concord_api::ReadParams` is released with fewer fields, and cannot grow.
+/// The parameters of every read.
 #[derive(Clone, Debug, Default, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]

@@ -58,7 +58,6 @@ pub(crate) async fn touch(
 }
 
 /// An increment.
-// `concord_api::IncrementBody` is released with fewer fields, and cannot grow.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct IncrementBody {

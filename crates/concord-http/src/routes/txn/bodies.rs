@@ -1,4 +1,4 @@
-//! The bodies of a transaction and of its answer. Those of `concord_api` are released with fewer fields, and cannot grow.
+//! The bodies of a transaction and of its answer.
 
 use std::fmt;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use concord_api::{LeaseBody, RecordBody, ResultBody, TxnAnswer};
+use concord_api::{LeaseBody, RecordBody};
 use concord_core::ids::{LeaseId, Millis, Revision, Timestamp};
 use concord_core::{
     Command, Compare, Condition, Key, Keys, Lifetime, Operation, OperationResult, Record, Rejection, Reply,
@@ -210,18 +210,38 @@ pub(super) fn reply(command: &Command, answer: &Answer) -> Result<Reply, ClientE
     })
 }
 
+#[derive(Deserialize)]
+struct TxnAnswer<'a> {
+    succeeded: bool,
+    revision: u64,
+    results: Vec<StepResult<'a>>,
+}
+
+/// The results of the steps that the clients send.
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum StepResult<'a> {
+    Get {
+        records: Vec<RecordBody<'a>>,
+        more: bool,
+    },
+    Put {},
+    Delete {
+        count: u64,
+    },
+}
+
 fn outcome(txn: TxnAnswer<'_>) -> TxnOutcome {
     let result = |result| match result {
-        ResultBody::Get { records, more } => OperationResult::Records {
+        StepResult::Get { records, more } => OperationResult::Records {
             records: records.into_iter().map(stored).collect(),
             more,
         },
-        ResultBody::Put { .. } => OperationResult::Written { previous: None },
-        ResultBody::Delete { count, .. } => OperationResult::Deleted {
+        StepResult::Put {} => OperationResult::Written { previous: None },
+        StepResult::Delete { count } => OperationResult::Deleted {
             count,
             previous: Vec::new(),
         },
-        ResultBody::Touch(_) | ResultBody::Txn(_) => unreachable!("the clients send no such steps"),
     };
     TxnOutcome {
         succeeded: txn.succeeded,
