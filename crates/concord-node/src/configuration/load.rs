@@ -8,7 +8,6 @@
 //! configuration (`config`).
 
 mod log_filter;
-mod log_targets;
 mod raw;
 mod shown;
 mod values;

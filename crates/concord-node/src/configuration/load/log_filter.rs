@@ -64,21 +64,13 @@ pub(super) fn parse(text: &str) -> Result<String, String> {
     Ok(parts.join(","))
 }
 
-/// Returns the filter for `tracing`: a directive for `concord_kv` also applies to the crates that it consists of, and one for
-/// a module that has moved also applies to its present path.
+/// Returns the filter for `tracing`: a directive for `concord_kv` also applies to the crates that it consists of.
 pub fn expanded(filter: &str) -> String {
     let of_parts = filter
         .split(',')
         .filter_map(|part| part.strip_prefix("concord_kv"));
     let more = of_parts.map(|rest| format!(",concord_handle{rest},concord_node{rest}"));
-    let filter: String = std::iter::once(filter.to_owned()).chain(more).collect();
-    let moved = filter
-        .split(',')
-        .filter_map(super::log_targets::with_present_path);
-    std::iter::once(filter.clone())
-        .chain(moved)
-        .collect::<Vec<_>>()
-        .join(",")
+    std::iter::once(filter.to_owned()).chain(more).collect()
 }
 
 /// Returns a warning about the first part of a valid filter that has no effect.
@@ -127,9 +119,8 @@ mod tests {
     #[test]
     fn a_directive_for_the_embedded_store_reaches_its_crates() {
         assert_eq!(
-            super::expanded("warn,concord_kv::slow=info"),
-            "warn,concord_kv::slow=info,concord_handle::slow=info,concord_node::slow=info,\
-             concord_node::observability::slow_log=info"
+            super::expanded("warn,concord_kv=info"),
+            "warn,concord_kv=info,concord_handle=info,concord_node=info"
         );
     }
 }
