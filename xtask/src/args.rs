@@ -53,13 +53,6 @@ impl Args {
         self.rest.len() != before
     }
 
-    /// Takes a flag of an earlier release that no longer has an effect, so that scripts with it keep working.
-    pub(crate) fn retired_flag(&mut self, name: &str) {
-        if self.flag(name) {
-            crate::shell::say(&format!("{name} has no effect any more."));
-        }
-    }
-
     /// Takes `--name VALUE` or `--name=VALUE`.
     pub(crate) fn value<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, Failure> {
         let Some(at) = self

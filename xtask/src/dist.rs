@@ -31,7 +31,6 @@ struct Program {
 
 /// The `dist` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
-    args.retired_flag("--profile-guided");
     let given = args.file("--program")?;
     let only_wheels: Option<PathBuf> = args.value("--wheels")?;
     let names: Option<String> = args.value("--platforms")?;

@@ -38,7 +38,6 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     let minutes: Option<u64> = args.value("--minutes")?;
     let mutant: Option<String> = args.value("--mutant")?;
     let mutant = mutant.or_else(|| args.flag("--mutants").then(|| "all".to_owned()));
-    args.retired_flag("--profile-guided");
     let has_flips = args.flag("--flips");
     args.finish()?;
     match (seed, seeds, minutes, mutant) {
