@@ -163,7 +163,7 @@ fn put_in_task(runtime: &Runtime, node: &Concord, count: usize) -> Result<(), Fa
 /// A queue with one worker.
 struct Jobs {
     node: Concord,
-    worker: task::JoinHandle<Result<(), concord_kv::Error>>,
+    worker: task::JoinHandle<Result<(), concord_handle::Error>>,
     /// The value of each job that is complete.
     completed: tokio::sync::mpsc::Receiver<usize>,
 }

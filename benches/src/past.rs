@@ -9,7 +9,7 @@ use clap::Parser;
 use concord_core::Store;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::view::Version;
-use concord_kv::Error;
+use concord_handle::Error;
 use concord_raft::archive::{Archive, Point, Replay};
 use concord_raft::backup::BackupRepository;
 use concord_raft::os::OsDisk;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use concord_kv::Error;
+use concord_handle::Error;
 use concord_server::Concord;
 use tokio::task::JoinSet;
 

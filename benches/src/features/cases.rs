@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
 
+use concord_handle::{Error, Record};
 use concord_handle::{Queue, Table};
-use concord_kv::{Error, Record};
 use concord_server::Concord;
 
 use crate::writers::Failure;

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_kv::read::ReadConsistency;
-use concord_kv::{Error, PeerConfig, Secret, Value};
+use concord_handle::read::ReadConsistency;
+use concord_handle::{Error, PeerConfig, Secret, Value};
 use concord_server::{Concord, Config};
 use tempfile::TempDir;
 

@@ -5,7 +5,8 @@
 //! [`concord_kv::Config`].
 //!
 //! ```
-//! use concord_server::{Config, PeerConfig, Secret};
+//! use concord_kv::{PeerConfig, Secret};
+//! use concord_server::Config;
 //!
 //! // One durable node without any listener.
 //! let single = Config::at("./data");
