@@ -7,8 +7,8 @@ use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 use std::sync::OnceLock;
 
 use comfy_table::{Table, presets};
-use concord_api::write_json;
 use concord_kv::Error;
+use concord_remote::api::write_json;
 use futures::{Stream, StreamExt as _};
 use serde::Serialize;
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! The JSON of the handle's answers and errors, for a program that prints what the HTTP interface would return.
 //!
-//! The command line uses this module for `--output json`. Each type is defined beside its route, and `concord-api` has
+//! The command line uses this module for `--output json`. Each type is defined beside its route, and `concord_remote::api` has
 //! the others. Names in this module may change in any release.
 
 pub use crate::extract::body::ttl_text;

@@ -9,7 +9,7 @@
 //! Handlers only translate: they turn a request into an operation of the embedded handle, and its result into JSON.
 //! `docs/reference/http-api.md` lists the routes and statuses.
 //!
-//! `concord-api` defines the requests and responses of the routes that the Rust client uses. All others, such as those
+//! `concord_remote::api` defines the requests and responses of the routes that the Rust client uses. All others, such as those
 //! for administration, are beside their handlers. [`json`] lists those that the command line prints.
 
 mod decode;

@@ -36,9 +36,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::api::OkBody;
+use crate::api::header::REVISION;
 use bytes::Bytes;
-use concord_api::OkBody;
-use concord_api::header::REVISION;
 use concord_core::ids::Revision;
 use concord_dns::{LOOKUP_TIMEOUT, Resolver};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};

@@ -1,8 +1,9 @@
 //! Internal to Concord: use `concord-handle` as a client instead. Connects to the servers of a cluster: endpoints, TLS,
-//! failover and retries.
+//! failover and retries, and the types of the requests that they serve.
 //!
 //! It does not know what a call means. Applications use `Concord::connect` of `concord-kv` or `concord-handle`.
 
+pub mod api;
 mod calls;
 #[cfg(feature = "http")]
 mod config;

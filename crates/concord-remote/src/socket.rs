@@ -5,7 +5,7 @@
 //!   owner   a greeting, then for each answer                    the head of a frame │ answer
 //! ```
 //!
-//! Heads, calls and answers are those of `concord_api::calls`. A stream has no requests that could end, so a [`Step`]
+//! Heads, calls and answers are those of `crate::api::calls`. A stream has no requests that could end, so a [`Step`]
 //! continues or cancels a watch. Each step gets at most one frame, and neither side queues the events of a slow
 //! watcher. `docs/internals/shared-directory.md` describes the format.
 
@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+pub use crate::api::calls::{CALL_HEAD_BYTES, FrameHead, VERSION};
+use crate::api::calls::{Call, FRAME_HEAD_BYTES};
 use bytes::Bytes;
-pub use concord_api::calls::{CALL_HEAD_BYTES, FrameHead, VERSION};
-use concord_api::calls::{Call, FRAME_HEAD_BYTES};
 use concord_core::error::Error;
 use concord_core::wire::Wire as _;
 use futures::stream::{self, BoxStream, StreamExt as _};

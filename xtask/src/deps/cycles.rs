@@ -7,8 +7,7 @@ use super::imports;
 use crate::tidy::source::Tree;
 
 /// The modules that may be in a cycle, for each crate. Remove a module when it leaves its cycle. Add none.
-const KNOWN: [(&str, &str); 6] = [
-    ("concord-api", "record value"),
+const KNOWN: [(&str, &str); 5] = [
     ("concord-audit", "body event line queue refusals"),
     ("concord-auth", "login policy principal token"),
     (

@@ -3,13 +3,12 @@
 use super::graph::{Dependency, Graph, Package};
 
 /// The workspace crates, and on which of them each may depend. All other dependencies are rejected.
-const OURS: [(&str, &[&str]); 28] = [
+const OURS: [(&str, &[&str]); 27] = [
     ("concord-allocator", &[]),
     ("concord-dns", &[]),
     ("concord-input", &[]),
     ("concord-tls", &["concord-core", "concord-input"]),
     ("concord-value", &["concord-core"]),
-    ("concord-api", &["concord-core", "concord-value"]),
     ("concord-core", &[]),
     ("concord-auth", &["concord-core"]),
     ("concord-query", &["concord-core"]),
@@ -25,7 +24,7 @@ const OURS: [(&str, &[&str]); 28] = [
     (
         "concord-remote",
         &[
-            "concord-api",
+            "concord-value",
             "concord-core",
             "concord-dns",
             "concord-input",
@@ -35,7 +34,6 @@ const OURS: [(&str, &[&str]); 28] = [
     (
         "concord-handle",
         &[
-            "concord-api",
             "concord-input",
             "concord-value",
             "concord-core",
@@ -68,7 +66,7 @@ const OURS: [(&str, &[&str]); 28] = [
     (
         "concord-http",
         &[
-            "concord-api",
+            "concord-remote",
             "concord-core",
             "concord-auth",
             "concord-query",
@@ -95,7 +93,6 @@ const OURS: [(&str, &[&str]); 28] = [
     (
         "concord-cli",
         &[
-            "concord-api",
             "concord-dns",
             "concord-value",
             "concord-remote",
@@ -170,7 +167,6 @@ const OURS: [(&str, &[&str]); 28] = [
         "concord-sim",
         &[
             "concord-allocator",
-            "concord-api",
             "concord-checks",
             "concord-core",
             "concord-auth",
@@ -202,10 +198,7 @@ const FOR_TESTS: [(&str, &[&str]); 9] = [
     ("concord-raft", &["concord-checks"]),
     ("concord-net", &["concord-checks", "concord-launch"]),
     ("concord-remote", &["concord-launch"]),
-    (
-        "concord-server",
-        &["concord-api", "concord-checks", "concord-launch"],
-    ),
+    ("concord-server", &["concord-checks", "concord-launch"]),
 ];
 
 /// Crates without I/O, clocks and randomness.
@@ -316,7 +309,7 @@ const RESTRICTED: [(&str, &[&str]); 30] = [
             "concord-benches",
         ],
     ),
-    ("utoipa", &["concord-api", "concord-handle", "concord-http"]),
+    ("utoipa", &["concord-remote", "concord-handle", "concord-http"]),
     ("clap", &["concord-cli", "concord-benches"]),
     ("close_fds", &["concord-server"]),
     ("comfy-table", &["concord-cli"]),

@@ -2,10 +2,10 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use concord_api::{ScanAnswer, ValueBody};
 use concord_core::Timestamp;
 use concord_http::json::in_page;
 use concord_kv::{Key, Record, Revision, Value};
+use concord_remote::api::{ScanAnswer, ValueBody};
 
 use super::{Out, cell, is_watched, plain};
 use crate::error::CliError;

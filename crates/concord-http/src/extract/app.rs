@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use concord_api::Consistency;
 use concord_core::ids::Revision;
 use concord_core::key::check_key;
 use concord_raft::ReadConsistency;
+use concord_remote::api::Consistency;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

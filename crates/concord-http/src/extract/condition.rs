@@ -6,13 +6,13 @@ use axum::extract::FromRequestParts;
 use axum::http::header::{IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName};
-use concord_api::{ConditionParams, Format};
 use concord_core::command::Condition;
 use concord_core::ids::Revision;
 use concord_core::{Document, Expression};
 use concord_kv::document::{document_to_json, packed_from_json};
 use concord_query::expression::Parameters;
 use concord_query::limits::PARAMETER_BYTES_MAX;
+use concord_remote::api::{ConditionParams, Format};
 use serde_json::value::RawValue;
 use utoipa::IntoParams;
 

@@ -7,7 +7,7 @@ use axum::http::Method;
 use axum::http::header::IF_MODIFIED_SINCE;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue};
-use concord_api::header;
+use concord_remote::api::header;
 use utoipa::IntoParams;
 
 use crate::extract::app::App;

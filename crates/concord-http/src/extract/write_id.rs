@@ -1,9 +1,9 @@
 //! The header `X-Concord-Write-Id`. A request with it applies at most once, however late a retry arrives (I21, ADR 121).
 
 use axum::http::{HeaderMap, HeaderName, Method};
-use concord_api::header::IDEMPOTENCY_KEY;
 use concord_core::{LogIndex, WriteId};
 use concord_kv::ErrorKind;
+use concord_remote::api::header::IDEMPOTENCY_KEY;
 
 use crate::respond::error::{ApiError, ApiResult};
 use crate::templates::segments;

@@ -77,7 +77,7 @@ impl HttpStats {
             }
             numbers.push(own);
         }
-        series.push((concord_api::calls::PATH.to_owned(), "CALL"));
+        series.push((concord_remote::api::calls::PATH.to_owned(), "CALL"));
         let shard = || Shard {
             answers: (0..=series.len()).map(|_| Answers::default()).collect(),
             arrived: Counter::default(),

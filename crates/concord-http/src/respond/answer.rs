@@ -6,16 +6,16 @@ use axum::body::Body;
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, ETAG, VARY};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
-pub(crate) use concord_api::OkBody as Ok;
 use concord_core::ids::Revision;
+pub(crate) use concord_remote::api::OkBody as Ok;
 use serde::Serialize;
 
 use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::spool::Spool;
 use crate::respond::tag::{Representation, etag};
 use axum::http::HeaderName;
-use concord_api::{header, write_json};
 use concord_kv::ErrorKind;
+use concord_remote::api::{header, write_json};
 
 /// The initial capacity for a response, so that a small response needs no second allocation.
 const SMALL_ANSWER_BYTES: usize = 256;

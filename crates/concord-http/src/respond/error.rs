@@ -4,9 +4,9 @@ use axum::body::Body;
 use axum::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use concord_api::{ErrorBody, ErrorDetails, ErrorPart};
 use concord_core::ids::Revision;
 use concord_core::reply::RequestPart;
+use concord_remote::api::{ErrorBody, ErrorDetails, ErrorPart};
 
 use crate::respond::answer::at_revision;
 use concord_kv::error::Detail;

@@ -1,8 +1,8 @@
 //! Records in responses, from the results of reads.
 
-use concord_api::{KeyBody, RecordBody, ValueBody};
 use concord_core::ids::{LeaseId, Timestamp};
 use concord_core::record::Record;
+use concord_remote::api::{KeyBody, RecordBody, ValueBody};
 
 use concord_kv::read::Entry;
 

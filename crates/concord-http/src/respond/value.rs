@@ -1,8 +1,8 @@
 //! The values in requests.
 
 use axum::body::Bytes;
-use concord_api::Format;
 use concord_core::value::{Value, ValueFormat};
+use concord_remote::api::Format;
 use serde_json::value::RawValue;
 
 use crate::respond::error::{ApiError, ApiResult};

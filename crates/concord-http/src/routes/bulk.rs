@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use concord_api::{DurationBody, Format, KeyBody, RecordBody};
 use concord_core::Timestamp;
 use concord_core::ids::LeaseId;
 use concord_core::limits::BATCH_ITEMS_MAX;
 use concord_core::reply::RequestPart;
 use concord_core::value::Value;
+use concord_remote::api::{DurationBody, Format, KeyBody, RecordBody};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};

@@ -1,4 +1,4 @@
-//! The route of remote handles: a batch of calls, answered as they complete. `concord_api::calls` has the format.
+//! The route of remote handles: a batch of calls, answered as they complete. `concord_remote::api::calls` has the format.
 //!
 //! The request has passed the pipeline like any other. The service authorizes, limits and audits each call.
 
@@ -13,12 +13,14 @@ use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use bytes::Bytes;
-use concord_api::calls::{BATCH_BYTES_MAX, CALL_HEAD_BYTES, Call, FRAME_HEAD_BYTES, FrameHead, MEDIA_TYPE};
-use concord_api::header::CLUSTER;
 use concord_core::wire::Wire as _;
 use concord_kv::interface::room::{self, Seat};
 use concord_kv::interface::{Answered, LocalNode, answer_call};
 use concord_kv::{Concord, Error, ErrorKind};
+use concord_remote::api::calls::{
+    BATCH_BYTES_MAX, CALL_HEAD_BYTES, Call, FRAME_HEAD_BYTES, FrameHead, MEDIA_TYPE,
+};
+use concord_remote::api::header::CLUSTER;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -45,8 +47,8 @@ static BESIDE: Semaphore = Semaphore::const_new(16_384);
     responses(
         (status = 200, description = "A frame for each answer or error, as the calls complete",
             content((Vec<u8> = "application/octet-stream"))),
-        (status = "4XX", description = "The batch was rejected. No call has run.", body = concord_api::ErrorBody),
-        (status = "5XX", description = "The node cannot take the batch. No call has run.", body = concord_api::ErrorBody)))]
+        (status = "4XX", description = "The batch was rejected. No call has run.", body = concord_remote::api::ErrorBody),
+        (status = "5XX", description = "The node cannot take the batch. No call has run.", body = concord_remote::api::ErrorBody)))]
 pub(crate) async fn calls(app: App, _: NoQuery, _: AtMostOnce, declared: Declared, body: Body) -> ApiResult {
     if declared.media_type()? != MediaType::Binary {
         return Err(ApiError::invalid_request(format!(

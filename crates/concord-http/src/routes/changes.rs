@@ -2,11 +2,11 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use concord_api::KeyBody;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::limits::RECENT_PAGE_MAX;
 use concord_kv::undo::{Author, RemovedPage, RevisionSummary, RevisionsPage, When};
 use concord_kv::{Answer, Error, Key};
+use concord_remote::api::KeyBody;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

@@ -1,6 +1,6 @@
 //! Requests for elections.
 
-use concord_api::{DurationBody, Format, HeldBody};
+use concord_remote::api::{DurationBody, Format, HeldBody};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

@@ -62,7 +62,7 @@ pub(crate) async fn api_health(app: App) -> ApiResult {
     params(("voter" = Option<bool>, Query, description = "With `true`, a learner is not ready")),
     responses(
         (status = 200, description = "Ready", body = crate::respond::answer::Ok<ReadyAnswer>),
-        (status = 503, description = "Not ready, with the reason", body = concord_api::ErrorBody)))]
+        (status = 503, description = "Not ready, with the reason", body = concord_remote::api::ErrorBody)))]
 pub(crate) async fn ready(app: App, uri: Uri) -> ApiResult {
     readiness(&app, &uri).await
 }
@@ -72,7 +72,7 @@ pub(crate) async fn ready(app: App, uri: Uri) -> ApiResult {
     params(("voter" = Option<bool>, Query, description = "With `true`, a learner is not ready")),
     responses(
         (status = 200, description = "Ready", body = crate::respond::answer::Ok<ReadyAnswer>),
-        (status = 503, description = "Not ready, with the reason", body = concord_api::ErrorBody)))]
+        (status = 503, description = "Not ready, with the reason", body = concord_remote::api::ErrorBody)))]
 pub(crate) async fn api_ready(app: App, uri: Uri) -> ApiResult {
     readiness(&app, &uri).await
 }

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use concord_api::header::STAY_QUEUED;
-use concord_api::{HeldBody, ValueBody};
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::Value;
 use concord_query::duration;
+use concord_remote::api::header::STAY_QUEUED;
+use concord_remote::api::{HeldBody, ValueBody};
 use futures::{Stream, StreamExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

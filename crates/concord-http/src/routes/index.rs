@@ -4,11 +4,11 @@ use std::num::NonZeroUsize;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use concord_api::{Order, RecordBody};
 use concord_core::ids::Revision;
 use concord_core::index::{IndexProgress, IndexStatus};
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_query::IndexCursor;
+use concord_remote::api::{Order, RecordBody};
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as JsonValue;

@@ -8,12 +8,12 @@ use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::IntoResponse as _;
-use concord_api::{
+use concord_core::ids::{LeaseId, Revision};
+use concord_core::value::{Value, ValueFormat};
+use concord_remote::api::{
     ConditionParams, DeleteAnswer, DeleteParams, GetParams, KeyBody, PutAnswer, PutBody, PutParams,
     RecordBody,
 };
-use concord_core::ids::{LeaseId, Revision};
-use concord_core::value::{Value, ValueFormat};
 
 use crate::extract::app::{App, PathKey, ReadParams, TimeParams, WriteParams};
 use crate::extract::body::{self, Declared, MediaType};

@@ -4,10 +4,10 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use concord_api::{GrantBody, LeaseBody};
 use concord_core::Key;
 use concord_core::ids::{LeaseId, Timestamp};
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
+use concord_remote::api::{GrantBody, LeaseBody};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

@@ -1,8 +1,8 @@
 //! Requests for rate limiters. The recipe of the handle has all rules.
 
-use concord_api::{DurationBody, header};
 use concord_kv::ErrorKind;
 use concord_kv::recipes::{Decision, Rate};
+use concord_remote::api::{DurationBody, header};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;

@@ -1,7 +1,7 @@
 //! Requests for locks.
 
-use concord_api::{AcquireBody, HeldBody};
 use concord_core::value::Value;
+use concord_remote::api::{AcquireBody, HeldBody};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -9,9 +9,9 @@ use axum::Extension;
 use axum::body::Body;
 use axum::http::HeaderValue;
 use axum::http::header::CACHE_CONTROL;
-use concord_api::login::{LoginAnswer, WRONG_PASSWORD};
 use concord_auth::{HiddenText, etcd_name};
 use concord_kv::{Error, ErrorKind};
+use concord_remote::api::login::{LoginAnswer, WRONG_PASSWORD};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use concord_api::{Order, RecordBody};
 use concord_kv::document::JsonDocument;
 use concord_query::QueryCursor;
 use concord_query::limits::QUERY_LIMIT_MAX;
 use concord_query::query::{Explanation, Reads};
+use concord_remote::api::{Order, RecordBody};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -67,7 +67,7 @@ pub(crate) struct QueryBody {
     #[serde(rename = "where")]
     only_where: Option<String>,
     /// Values for names in `where`, `order_by` and `select`.
-    #[schema(value_type = Option<concord_api::ParamsBody>)]
+    #[schema(value_type = Option<concord_remote::api::ParamsBody>)]
     params: Option<Box<RawValue>>,
     /// The order of the results: a path such as `$.age`, or an expression. Default: by key.
     order_by: Option<String>,

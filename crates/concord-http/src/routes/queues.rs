@@ -7,9 +7,9 @@ pub(crate) mod workers;
 
 use std::time::SystemTime;
 
-use concord_api::ValueBody;
 use concord_kv::jobs::{DeadJobs, QueueStatus};
 use concord_kv::{Error, Queue};
+use concord_remote::api::ValueBody;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

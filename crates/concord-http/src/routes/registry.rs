@@ -2,7 +2,7 @@
 
 pub(crate) mod prometheus;
 
-use concord_api::{DurationBody, Format, ValueBody};
+use concord_remote::api::{DurationBody, Format, ValueBody};
 use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

@@ -1,8 +1,8 @@
 //! Scans: lists of keys in order, page by page.
 
-use concord_api::{Order, ScanAnswer, ScanParams};
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_query::Cursor;
+use concord_remote::api::{Order, ScanAnswer, ScanParams};
 
 use crate::extract::app::{App, ReadParams, TimeParams};
 use crate::extract::params::Query;

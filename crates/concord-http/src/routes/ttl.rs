@@ -1,9 +1,11 @@
 //! Requests for a single key: touch, increment, TTL and history.
 
-use concord_api::{DurationBody, IncrementAnswer, Order, RecordBody, TouchAnswer, TouchBody, TtlBody};
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::limits::HISTORY_PAGE_MAX;
 use concord_core::view::{ChangeKind, Version};
+use concord_remote::api::{
+    DurationBody, IncrementAnswer, Order, RecordBody, TouchAnswer, TouchBody, TtlBody,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};

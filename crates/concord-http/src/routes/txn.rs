@@ -4,7 +4,6 @@ pub(crate) mod bodies;
 
 use std::cell::Cell;
 
-use concord_api::{DeleteStep, RecordBody, TouchedBody};
 use concord_core::Timestamp;
 use concord_core::command::{Lifetime, PutItem, TouchItem};
 use concord_core::ids::{LeaseId, Revision};
@@ -12,6 +11,7 @@ use concord_core::key::{Key, KeyRange};
 use concord_core::limits::TXN_EXPRESSION_BYTES_MAX;
 use concord_core::reply::RequestPart;
 use concord_core::txn::{Compare, Keys, Operation, Operator, Test};
+use concord_remote::api::{DeleteStep, RecordBody, TouchedBody};
 use serde_json::value::RawValue;
 
 use self::bodies::{CompareBody, OperationBody, PutStep, ResultBody, TxnAnswer, TxnBody};

@@ -1,8 +1,8 @@
 //! Rollback and revert.
 
-use concord_api::KeyBody;
 use concord_core::ids::{Revision, Timestamp};
 use concord_kv::undo::{Point, Report, Undo};
+use concord_remote::api::KeyBody;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

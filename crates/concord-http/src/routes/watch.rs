@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::HeaderName;
-use concord_api::{ChangesBody, EventBody, WatchParams, header};
 use concord_core::view::ChangeKind;
 use concord_kv::document::JsonDocument;
 use concord_query::duration;
 use concord_query::watch::{Position, WatchBatch};
 use concord_raft::ReadConsistency;
+use concord_remote::api::{ChangesBody, EventBody, WatchParams, header};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
@@ -70,7 +70,7 @@ pub(crate) struct WatchAnswer<'a> {
             (ChangesBody = "text/event-stream"))),
         (status = 409,
             description = "`compacted`: changes were compacted; `restart_revision` is the first that remains",
-            body = concord_api::ErrorBody),
+            body = concord_remote::api::ErrorBody),
         crate::routes::docs::ReadRefusals))]
 pub(crate) async fn watch(
     app: App,
@@ -345,7 +345,7 @@ impl From<WatcherStatus> for WatcherBody {
 #[utoipa::path(get, path = "/api/v1/watches", tag = "watch",
     responses(
         (status = 200, description = "The watches", body = crate::respond::answer::Ok<WatchesAnswer>),
-        (status = "4XX", description = "The request is invalid", body = concord_api::ErrorBody)))]
+        (status = "4XX", description = "The request is invalid", body = concord_remote::api::ErrorBody)))]
 pub(crate) async fn watches(app: App, _: NoQuery) -> ApiResult {
     let watches: Vec<WatcherBody> = app
         .concord

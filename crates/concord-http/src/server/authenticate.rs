@@ -32,7 +32,7 @@ const OPEN: [&str; 13] = [
     "/readyz",
     "/api/v1/health",
     "/api/v1/ready",
-    concord_api::login::PATH,
+    concord_remote::api::login::PATH,
     "/openapi.json",
     crate::routes::docs::DOCUMENT,
     "/api/docs",

@@ -47,7 +47,7 @@ pub(crate) fn layer(origins: &[String]) -> Result<Option<CorsLayer>, InvalidHead
             named("traceparent"),
             named("tracestate"),
             named("x-api-key"),
-            named(concord_api::header::STAY_QUEUED),
+            named(concord_remote::api::header::STAY_QUEUED),
             WRITE_ID.clone(),
             named("x-request-id"),
         ])

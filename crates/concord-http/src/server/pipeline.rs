@@ -110,7 +110,7 @@ impl Pipeline {
             if let Some(client) = &client {
                 request.extensions_mut().insert(client.clone());
             }
-            if request.uri().path() == concord_api::login::PATH {
+            if request.uri().path() == concord_remote::api::login::PATH {
                 let visitor = pipeline
                     .authenticator
                     .visitor(request.headers(), client.as_ref(), source);

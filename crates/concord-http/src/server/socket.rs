@@ -226,7 +226,7 @@ impl Shared {
         }
         let mut request = self.intake.checked(request).await?;
         stamps::note_wish(&mut request);
-        if request.uri().path() == concord_api::login::PATH {
+        if request.uri().path() == concord_remote::api::login::PATH {
             request.extensions_mut().insert(Visitor {
                 address: None,
                 has_credentials: true,

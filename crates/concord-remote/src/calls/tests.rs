@@ -208,14 +208,14 @@ async fn receive(stream: &mut TcpStream, call: &[u8]) {
 /// Answers the only call of a request, and closes the connection.
 async fn respond(mut stream: TcpStream) {
     let mut frame = Vec::new();
-    let head = concord_api::calls::FrameHead {
+    let head = crate::api::calls::FrameHead {
         id: 0,
         is_error: false,
         revision: Revision::new(7),
         length: 0,
     };
     head.write(&mut frame);
-    let (name, length) = (concord_api::header::REVISION, frame.len());
+    let (name, length) = (crate::api::header::REVISION, frame.len());
     let head =
         format!("HTTP/1.1 200 OK\r\n{name}: 7\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
     stream

@@ -13,7 +13,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_api::calls::{BATCH_BYTES_MAX, BATCH_CALLS_MAX, CALL_HEAD_BYTES};
+use crate::api::calls::{BATCH_BYTES_MAX, BATCH_CALLS_MAX, CALL_HEAD_BYTES};
 use concord_core::error::{Error, ErrorKind};
 use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};

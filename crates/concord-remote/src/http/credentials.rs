@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_api::login::{LoginAnswer, PATH, WRONG_PASSWORD};
+use crate::api::login::{LoginAnswer, PATH, WRONG_PASSWORD};
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use serde_json::json;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::api::header::REVISION;
 use bytes::Bytes;
-use concord_api::header::REVISION;
 use tokio::time::Instant;
 
 use super::error::ClientError;

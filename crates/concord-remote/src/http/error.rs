@@ -1,7 +1,7 @@
 //! Makes errors from answers and failures of HTTP.
 
+use crate::api::{ErrorBody, ErrorPart};
 pub use crate::error::ClientError;
-use concord_api::{ErrorBody, ErrorPart};
 use concord_tls as tls;
 use serde_json::Value;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::api::calls::{BATCH_BYTES_MAX, Call, FRAME_HEAD_BYTES, FrameHead, VERSION};
+use crate::api::header::{CLUSTER, REVISION};
 use bytes::{Buf as _, Bytes, BytesMut};
-use concord_api::calls::{BATCH_BYTES_MAX, Call, FRAME_HEAD_BYTES, FrameHead, VERSION};
-use concord_api::header::{CLUSTER, REVISION};
 use concord_core::Revision;
 use concord_core::error::Error;
 use concord_core::wire::Wire as _;

@@ -5,8 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::api::header::{LAST_EVENT_ID, REVISION};
 use bytes::Bytes;
-use concord_api::header::{LAST_EVENT_ID, REVISION};
 use serde::de::DeserializeOwned;
 
 use super::error::ClientError;

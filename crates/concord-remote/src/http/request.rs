@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
+use crate::api::header::IDEMPOTENCY_KEY;
 use bytes::Bytes;
-use concord_api::header::IDEMPOTENCY_KEY;
 use concord_core::options::REQUEST_TIMEOUT;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
@@ -192,7 +192,7 @@ impl Request {
         self
     }
 
-    /// Adds the query parameters that are set in `params`, a type of parameters of `concord-api`.
+    /// Adds the query parameters that are set in `params`, a type of parameters of [`crate::api`].
     #[must_use]
     pub fn params(mut self, params: &impl Serialize) -> Self {
         // These types are structs of text, numbers and bools, so this always succeeds.
@@ -310,7 +310,7 @@ pub fn encode(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use concord_api::{GetParams, PutParams};
+    use crate::api::{GetParams, PutParams};
 
     use super::*;
 

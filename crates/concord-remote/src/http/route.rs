@@ -10,8 +10,8 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, ready};
 
+use crate::api::calls::{MEDIA_TYPE, PATH};
 use bytes::Bytes;
-use concord_api::calls::{MEDIA_TYPE, PATH};
 use hyper::body::{Body as HttpBody, Frame, Incoming};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HOST, HeaderMap, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};

@@ -9,12 +9,12 @@ mod renewal;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use concord_api::header::REVISION;
 use concord_core::Revision;
 use concord_kv::config::AuditConfig;
 use concord_kv::{ErrorKind, Watcher};
 use concord_net::tls::TlsSettings;
 use concord_remote::RemoteConfig;
+use concord_remote::api::header::REVISION;
 use concord_remote::http::ClientTls;
 use concord_server::{Concord, Config, HttpConfig};
 use futures::future::join_all;

@@ -1,7 +1,7 @@
 //! Sends a case, and keeps only the start of its answer, so that the client needs little memory.
 
 use bytes::Bytes;
-use concord_api::calls::{self as frames, Call, FrameHead};
+use concord_remote::api::calls::{self as frames, Call, FrameHead};
 use tonic_prost::ProstCodec;
 
 use super::calls;

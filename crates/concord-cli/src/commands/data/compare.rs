@@ -13,12 +13,12 @@ use std::cmp::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_api::ValueBody;
 use concord_core::wire_structs;
 use concord_http::json::PutRecord;
 use concord_kv::lease::LeaseId;
 use concord_kv::read::Scan;
 use concord_kv::{Record, Value};
+use concord_remote::api::ValueBody;
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 

@@ -7,10 +7,10 @@
 use std::future::ready;
 use std::path::{Path, PathBuf};
 
-use concord_api::{Format, KeyBody, ValueBody};
 use concord_kv::Concord;
 use concord_kv::read::Scan;
 use concord_kv::undo::When;
+use concord_remote::api::{Format, KeyBody, ValueBody};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 

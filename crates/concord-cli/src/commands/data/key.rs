@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_api::{DeleteAnswer, IncrementAnswer, TouchAnswer, TtlBody};
 use concord_core::Timestamp;
 use concord_core::limits::{REQUEST_BYTES_MAX, VALUE_BYTES_MAX};
 use concord_core::value::ValueFormat;
@@ -17,6 +16,7 @@ use concord_kv::read::Get;
 use concord_kv::write::{Conditional, Increment, Put, Write};
 use concord_kv::{Error, ErrorKind, Key, Revision, Value};
 use concord_query::duration;
+use concord_remote::api::{DeleteAnswer, IncrementAnswer, TouchAnswer, TtlBody};
 use concord_value::{document_from_json, document_to_json};
 use serde::Serialize;
 use serde::de::IgnoredAny;

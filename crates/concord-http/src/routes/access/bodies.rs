@@ -1,7 +1,7 @@
 //! The bodies and parameters of the requests for tokens, roles and ACLs, and the bodies of their responses.
 
-use concord_api::DurationBody;
 use concord_kv::access::Insists;
+use concord_remote::api::DurationBody;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};

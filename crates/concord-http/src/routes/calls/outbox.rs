@@ -146,8 +146,8 @@ async fn fill(frames: BoxStream<'static, Frame>, shared: Arc<(Mutex<Outbox>, Not
 
 #[cfg(test)]
 mod tests {
-    use concord_api::calls::FrameHead;
     use concord_core::Revision;
+    use concord_remote::api::calls::FrameHead;
 
     use super::*;
 

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use concord_api::{DurationBody, Format};
 use concord_core::reply::RequestPart;
 use concord_kv::Concord;
 use concord_kv::interface::clients::{Commit, CommitOptions, JobOutcome, JobStep, Step, StepOutcome};
+use concord_remote::api::{DurationBody, Format};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;

@@ -1,10 +1,10 @@
 //! Requests for the jobs of a queue: list, show, cancel and clear.
 
-use concord_api::{Format, ValueBody};
 use concord_core::document::packed::{Head, head};
 use concord_kv::interface::clients::{JobOutcome, JobStep};
 use concord_kv::jobs::{Enqueued, JobInfo, JobPage, JobState};
 use concord_kv::{Concord, Error, ErrorKind, Queue, ToDoc as _};
+use concord_remote::api::{Format, ValueBody};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

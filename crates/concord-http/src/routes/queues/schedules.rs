@@ -1,8 +1,8 @@
 //! Requests for the schedules of a queue: ensure, list and delete.
 
-use concord_api::{DurationBody, Format};
 use concord_kv::jobs::{Schedule, ScheduleInfo};
 use concord_kv::{Concord, Error, ErrorKind};
+use concord_remote::api::{DurationBody, Format};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;

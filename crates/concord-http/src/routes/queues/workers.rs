@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use concord_api::{DurationBody, Format, ValueBody};
 use concord_core::ids::Revision;
 use concord_kv::interface::clients::{ClaimToken, ClaimedJob, CommitOptions, HostedOptions, HostedWorker};
+use concord_remote::api::{DurationBody, Format, ValueBody};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};

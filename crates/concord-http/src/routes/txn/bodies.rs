@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use concord_api::{
+use concord_remote::api::{
     DeleteStep, DurationBody, Format, GetStep, OperatorBody, ParamsBody, RecordBody, TouchStep, TouchedBody,
     present,
 };

@@ -1,8 +1,8 @@
 //! The events of a watch as JSON.
 
-use concord_api::{EventBody, KeyBody, RecordBody, RemovalBody};
 use concord_core::view::ChangeKind;
 use concord_query::watch::WatchEvent;
+use concord_remote::api::{EventBody, KeyBody, RecordBody, RemovalBody};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -4,9 +4,9 @@ use std::convert::Infallible;
 
 use axum::body::{Body, Bytes};
 use axum::http::HeaderMap;
-use concord_api::ChangesBody;
 use concord_query::watch::{Position, WatchBatch};
 use concord_raft::ReadConsistency;
+use concord_remote::api::ChangesBody;
 use futures::{Stream, stream};
 use serde::Serialize;
 

@@ -3,8 +3,8 @@
 use axum::extract::FromRequestParts;
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use concord_api::{ChangesBody, WatchParams};
 use concord_core::ids::Revision;
+use concord_remote::api::{ChangesBody, WatchParams};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
@@ -70,7 +70,7 @@ pub(crate) struct CreateSubscriptionBody {
     #[serde(default, rename = "where")]
     only_where: Option<String>,
     /// Values for names in `where`.
-    #[schema(value_type = Option<concord_api::ParamsBody>)]
+    #[schema(value_type = Option<concord_remote::api::ParamsBody>)]
     params: Option<Box<RawValue>>,
     /// Start at this revision (included). Without it, only new changes are delivered.
     #[serde(default)]
@@ -313,7 +313,7 @@ pub(crate) struct ConsumeParams {
             (ChangesBody = "text/event-stream"))),
         (status = 409,
             description = "`compacted`: unacknowledged changes were compacted; reset to `restart_revision`",
-            body = concord_api::ErrorBody),
+            body = concord_remote::api::ErrorBody),
         ReadRefusals))]
 pub(crate) async fn consume(
     app: App,

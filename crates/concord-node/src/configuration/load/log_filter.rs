@@ -11,8 +11,7 @@ const LEVELS: [(&str, &[&str]); 6] = [
 ];
 
 /// The crates of the program, as far as a filter may name them.
-const CRATES: [&str; 32] = [
-    "concord_api",
+const CRATES: [&str; 31] = [
     "concord_audit",
     "concord_auth",
     "concord_cli",

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_api::calls::{BATCH_CALLS_MAX, Call, FRAME_HEAD_BYTES, FrameHead, MEDIA_TYPE, PATH, VERSION};
 use concord_checks::fuzz::Fuzz;
 use concord_core::wire::{Input, Wire as _};
 use concord_kv::interface::answer_call;
 use concord_kv::txn::key;
 use concord_kv::{Error, ErrorKind};
+use concord_remote::api::calls::{
+    BATCH_CALLS_MAX, Call, FRAME_HEAD_BYTES, FrameHead, MEDIA_TYPE, PATH, VERSION,
+};
 use concord_server::Concord;
 
 use super::gateway::Gateway;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use concord_api::RecordBody;
 use concord_checks::history::{Action, Answer, Call, EventualRead, History, Outcome};
 use concord_checks::random::Random;
 use concord_checks::register;
@@ -16,6 +15,7 @@ use concord_core::{
     Command, Compare, Key, KeyRange, Keys, LeaseId, Lifetime, Millis, Operation, Operator, PutItem, Record,
     Rejection, Reply, Test, Txn, Value,
 };
+use concord_remote::api::RecordBody;
 use concord_remote::http::{Client as Http, ClientError, Request};
 use parking_lot::Mutex;
 

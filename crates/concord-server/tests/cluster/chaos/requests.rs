@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use concord_api::{LeaseBody, RecordBody};
 use concord_core::ids::{LeaseId, Millis, Revision, Timestamp};
 use concord_core::{
     Command, Compare, Condition, Key, Keys, Lifetime, Operation, OperationResult, Record, Rejection, Reply,
     StoredRecord, StoredValue, Test, TxnOutcome,
 };
+use concord_remote::api::{LeaseBody, RecordBody};
 use concord_remote::http::{Answer, ClientError, Request, key_path};
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -7,12 +7,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use concord_api::{RecordBody, ScanAnswer};
 use concord_checks::clock::Clock;
 use concord_checks::history::{Action, History};
 use concord_checks::random::Random;
 use concord_checks::watches::{State, Watches};
 use concord_core::Revision;
+use concord_remote::api::{RecordBody, ScanAnswer};
 use concord_remote::http::{Client as Http, Request};
 use serde_json::Value;
 use tokio::task::JoinHandle;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_api::{ChangesBody, EventBody, RecordBody, RemovalBody};
 use concord_checks::watches::{Event, Watches};
 use concord_core::Record;
 use concord_core::view::ChangeKind;
+use concord_remote::api::{ChangesBody, EventBody, RecordBody, RemovalBody};
 use concord_remote::http::{Client, Request};
 
 const PAUSE: Duration = Duration::from_millis(20);

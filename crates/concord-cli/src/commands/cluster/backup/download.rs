@@ -5,10 +5,10 @@ use std::io::{self, IsTerminal as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use concord_api::header::BACKUP_KEY;
 use concord_raft::backup::{BackupFile, EncryptionKeys};
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
+use concord_remote::api::header::BACKUP_KEY;
 use concord_remote::http::Request;
 use futures::stream::{self, LocalBoxStream, StreamExt as _, TryStreamExt as _};
 use serde_json::json;

@@ -6,10 +6,10 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use concord_api::header::NO_BACKUP_KEY;
 use concord_raft::backup::EncryptionKeys;
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
+use concord_remote::api::header::NO_BACKUP_KEY;
 use concord_remote::http::Request;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;

@@ -5,11 +5,11 @@ mod stream;
 use std::io;
 use std::pin::pin;
 
-use concord_api::{Format, KeyBody, TtlBody, ValueBody};
 use concord_core::plural::counted;
 use concord_kv::Concord;
 use concord_kv::lease::LeaseId;
 use concord_kv::read::Scan;
+use concord_remote::api::{Format, KeyBody, TtlBody, ValueBody};
 use futures::TryStreamExt as _;
 use serde::Serialize;
 use serde_json::Value;

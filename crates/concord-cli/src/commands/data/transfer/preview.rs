@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use concord_api::KeyBody;
 use concord_core::plural::counted;
+use concord_remote::api::KeyBody;
 use serde::Serialize;
 
 use super::checks;

@@ -1,6 +1,5 @@
 //! Lists of keys for people: in folders, or as the result of a search.
 
-use concord_api::RecordBody;
 use concord_core::key::KeyRange;
 use concord_core::options::ReadPlan;
 use concord_core::view::{Direction, ScanPosition};
@@ -10,6 +9,7 @@ use concord_node::{LocalNode, room};
 use concord_query::Cursor;
 use concord_query::browse::{Browse, Item, Listing};
 use concord_query::limits::{BROWSE_LIMIT_MAX, SEARCH_BYTES_MAX, SEPARATORS_MAX};
+use concord_remote::api::RecordBody;
 use serde::Serialize;
 
 use super::{Reported, json};

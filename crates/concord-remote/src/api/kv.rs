@@ -6,8 +6,8 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::record::RecordBody;
-use crate::value::{Format, present};
+use crate::api::record::RecordBody;
+use crate::api::value::{Format, present};
 
 /// The parameters of a put.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ pub struct PutBody<'a> {
     /// The time to live: whole seconds, or a text such as "1h30m" or "500ms". If it is null or missing, the key does
     /// not expire.
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::schema::DurationBody>))]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::api::schema::DurationBody>))]
     pub ttl: Option<&'a RawValue>,
     /// The value. A string is stored as text, any other JSON value as a document.
     #[serde(borrow)]
@@ -158,7 +158,7 @@ pub struct TouchBody {
         deserialize_with = "present",
         skip_serializing_if = "Option::is_none"
     )]
-    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::schema::DurationBody>))]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::api::schema::DurationBody>))]
     pub ttl: Option<Box<RawValue>>,
 }
 

@@ -10,7 +10,7 @@ use concord_core::key::Key;
 use concord_core::record::Record;
 use serde::{Deserialize, Serialize};
 
-use crate::value::{Format, ValueBody, present};
+use crate::api::value::{Format, ValueBody, present};
 
 /// A record that a response does not contain completely, or in another format: the node has another release.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

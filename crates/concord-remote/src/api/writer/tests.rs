@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 
 use super::{SHORT_KEY_BYTES, write_json};
-use crate::{OkBody, RecordBody, ValueBody};
+use crate::api::{OkBody, RecordBody, ValueBody};
 
 fn written(value: &impl Serialize) -> Option<String> {
     let mut out = Vec::new();

@@ -12,7 +12,7 @@ pub struct GrantBody {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u64>,
     /// The time to live, counted from each renewal: whole seconds, or a text such as "1m30s".
-    #[cfg_attr(feature = "schema", schema(value_type = crate::schema::DurationBody))]
+    #[cfg_attr(feature = "schema", schema(value_type = crate::api::schema::DurationBody))]
     pub ttl: Box<RawValue>,
 }
 

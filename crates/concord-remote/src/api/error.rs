@@ -6,7 +6,7 @@ use concord_core::error::{Detail, Error, ErrorKind};
 use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::record::RecordBody;
+use crate::api::record::RecordBody;
 
 /// An error.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::{KeyBody, RecordBody};
+use crate::api::record::{KeyBody, RecordBody};
 
 /// The parameters of a watch.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

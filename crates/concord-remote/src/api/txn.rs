@@ -89,7 +89,7 @@ pub struct DeleteStep {
 pub struct TouchStep {
     pub key: String,
     /// The new time to live. Null: the key no longer expires.
-    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::schema::DurationBody>))]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::api::schema::DurationBody>))]
     pub ttl: Box<RawValue>,
 }
 

@@ -4,8 +4,8 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use crate::params::Order;
-use crate::record::RecordBody;
+use crate::api::params::Order;
+use crate::api::record::RecordBody;
 
 /// The parameters of a scan.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

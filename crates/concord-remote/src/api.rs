@@ -1,8 +1,7 @@
-//! Internal to Concord: use `concord-kv` or `concord-handle` instead. Defines the requests and responses
-//! of the HTTP interface as types.
+//! Defines the requests and responses of the HTTP interface as types.
 //!
-//! The server (`concord-http`) and its Rust client (`concord-remote`) use the same types, so they always agree on names
-//! and formats. This crate sends nothing, and decides nothing about a request.
+//! The server (`concord-http`) and this client use the same types, so they always agree on names
+//! and formats. This module sends nothing, and decides nothing about a request.
 //!
 //! ```text
 //!   concord-remote ── PutParams, PutBody ─────> concord-http

@@ -17,7 +17,7 @@ pub struct AcquireBody {
     pub owner: String,
     /// The TTL of the lease that is created for the holder: whole seconds, or a text such as "30s". Default: 10 s.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::schema::DurationBody>))]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::api::schema::DurationBody>))]
     pub ttl: Option<Box<RawValue>>,
     /// The maximum time to wait for the lock, such as "30s", up to "10m". Without it, the request does not wait.
     #[serde(skip_serializing_if = "Option::is_none")]
