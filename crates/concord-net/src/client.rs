@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_dns::{LOOKUP_TIMEOUT, Resolver};
+use concord_connect::dns::{LOOKUP_TIMEOUT, Resolver};
 use concord_raft::ports::{Duplex, Lane, PeerAddress, Transport, TransportError};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -19,7 +19,7 @@ use crate::link::Link;
 use crate::logging::LogLimiter;
 use crate::proof::ClusterSecret;
 use crate::stats::NetStats;
-use concord_tls::Tls;
+use concord_connect::tls::Tls;
 
 /// Sends calls and streams to peers over TCP. Use it within a tokio runtime.
 ///

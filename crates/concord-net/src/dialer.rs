@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 use std::{fmt, sync::Arc};
 
-use concord_dns::Resolver;
+use concord_connect::dns::Resolver;
 use concord_raft::ports::{Lane, PeerAddress, PeerIdentity, TransportError};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +18,7 @@ use crate::peer_stream::{PeerStream, ProvenNode};
 use crate::pipe::{PipeEnd, Wire};
 use crate::proof::ClusterSecret;
 use crate::stats::{Counters, RefusalReason, add};
-use concord_tls::{PeerChain, Tls, TlsFailure};
+use concord_connect::tls::{PeerChain, Tls, TlsFailure};
 
 /// Returns the current identity of this node. Called at each dial, at each call, and for each gossip packet.
 pub type IdentitySource = Arc<dyn Fn() -> PeerIdentity + Send + Sync>;

@@ -358,11 +358,13 @@ async fn send(shared: &Shared, socket: &UdpSocket, to: SocketAddr, datagram: &[u
 
 /// Resolves the seeds repeatedly, until the receiver of the addresses is dropped.
 async fn resolve(shared: Arc<Shared>, seeds: Vec<String>, found: mpsc::Sender<Vec<SocketAddr>>) {
-    let resolver = concord_dns::Resolver::default();
+    let resolver = concord_connect::dns::Resolver::default();
     loop {
         let mut addresses = Vec::new();
         for seed in &seeds {
-            let resolved = resolver.addresses(seed, concord_dns::LOOKUP_TIMEOUT).await;
+            let resolved = resolver
+                .addresses(seed, concord_connect::dns::LOOKUP_TIMEOUT)
+                .await;
             let resolved = resolved.map(|all| addresses.extend(all));
             shared.note_resolved(seed, resolved.err().map(io::Error::from));
         }

@@ -15,7 +15,7 @@ use crate::hello::{
 };
 use crate::proof::{ClusterSecret, PROOF_BYTES, Side};
 use crate::stats::RefusalReason;
-use concord_tls::{ALERT_RECORD, HANDSHAKE_RECORD, TlsFailure, is_peers_end};
+use concord_connect::tls::{ALERT_RECORD, HANDSHAKE_RECORD, TlsFailure, is_peers_end};
 
 /// Why a handshake failed.
 #[derive(Debug, thiserror::Error)]

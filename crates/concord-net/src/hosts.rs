@@ -9,8 +9,8 @@ use std::io;
 use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
-use concord_dns::Resolver;
-use concord_tls::{CertificateFacts, TlsFailure};
+use concord_connect::dns::Resolver;
+use concord_connect::tls::{CertificateFacts, TlsFailure};
 use futures::future::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 

@@ -52,7 +52,7 @@ mod fuzz;
 mod testing;
 
 pub use client::TcpTransport;
-pub use concord_tls as tls;
+pub use concord_connect::tls;
 pub use config::NetConfig;
 pub use dialer::IdentitySource;
 #[doc(hidden)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use concord_tls::limits::*;
+pub use concord_connect::tls::limits::*;
 
 /// Default size of the largest message: a request of 64 MiB, and room for what the engine adds to it.
 pub const PAYLOAD_BYTES_MAX: usize = (64 << 20) + (64 << 10);

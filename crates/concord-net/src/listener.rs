@@ -25,7 +25,7 @@ use crate::registry::{Admission, Proven, Registry, Unproven};
 use crate::stats::{Counters, NetStats, OpenGuard, RefusalReason, add};
 use crate::work::Work;
 use crate::{serving, stream};
-use concord_tls::{PeerChain, Tls, TlsFailure};
+use concord_connect::tls::{PeerChain, Tls, TlsFailure};
 
 /// The error of a listener that cannot start. No port is then open.
 #[derive(Debug, thiserror::Error)]
@@ -113,7 +113,7 @@ impl Listener {
             secret: self.secret,
             tls: self.tls,
             registry: Registry::new(&self.config),
-            resolver: concord_dns::Resolver::default(),
+            resolver: concord_connect::dns::Resolver::default(),
             config: self.config,
             counters: Arc::default(),
             cancel: CancellationToken::new(),
@@ -193,7 +193,7 @@ pub(crate) struct Reception {
     tls: Option<Arc<Tls>>,
     config: NetConfig,
     registry: Arc<Registry>,
-    resolver: concord_dns::Resolver,
+    resolver: concord_connect::dns::Resolver,
     counters: Arc<Counters>,
     cancel: CancellationToken,
     tasks: TaskTracker,

@@ -1,6 +1,6 @@
 //! Limits the log lines about misbehaving peers, so that they do not flood the log.
 
-use concord_tls::LogWindow;
+use concord_connect::tls::LogWindow;
 
 use crate::stats::RefusalReason;
 

@@ -5,8 +5,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use concord_connect::tls::{CertificateFacts, PeerChain};
 use concord_raft::ports::PeerIdentity;
-use concord_tls::{CertificateFacts, PeerChain};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use concord_tls::{PeerChain, is_peers_end};
+use concord_connect::tls::{PeerChain, is_peers_end};
 
 use crate::config::NetConfig;
 use crate::frame::{Frame, FrameDecoder, FrameError, FrameHeader, FrameKind, HEADER_BYTES, Room};

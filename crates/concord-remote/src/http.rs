@@ -39,8 +39,8 @@ use std::time::Duration;
 use crate::api::OkBody;
 use crate::api::header::REVISION;
 use bytes::Bytes;
+use concord_connect::dns::{LOOKUP_TIMEOUT, Resolver};
 use concord_core::ids::Revision;
-use concord_dns::{LOOKUP_TIMEOUT, Resolver};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 
 pub(crate) use self::batches::{HttpLink, Prompt, Step};

@@ -3,11 +3,10 @@
 use super::graph::{Dependency, Graph, Package};
 
 /// The workspace crates, and on which of them each may depend. All other dependencies are rejected.
-const OURS: [(&str, &[&str]); 27] = [
+const OURS: [(&str, &[&str]); 26] = [
     ("concord-allocator", &[]),
-    ("concord-dns", &[]),
     ("concord-input", &[]),
-    ("concord-tls", &["concord-core", "concord-input"]),
+    ("concord-connect", &["concord-core", "concord-input"]),
     ("concord-value", &["concord-core"]),
     ("concord-core", &[]),
     ("concord-auth", &["concord-core"]),
@@ -15,7 +14,7 @@ const OURS: [(&str, &[&str]); 27] = [
     ("concord-raft", &["concord-core", "concord-input"]),
     (
         "concord-net",
-        &["concord-dns", "concord-tls", "concord-core", "concord-raft"],
+        &["concord-connect", "concord-core", "concord-raft"],
     ),
     (
         "concord-audit",
@@ -26,9 +25,8 @@ const OURS: [(&str, &[&str]); 27] = [
         &[
             "concord-value",
             "concord-core",
-            "concord-dns",
+            "concord-connect",
             "concord-input",
-            "concord-tls",
         ],
     ),
     (
@@ -49,7 +47,7 @@ const OURS: [(&str, &[&str]); 27] = [
     (
         "concord-node",
         &[
-            "concord-dns",
+            "concord-connect",
             "concord-input",
             "concord-core",
             "concord-auth",
@@ -93,7 +91,7 @@ const OURS: [(&str, &[&str]); 27] = [
     (
         "concord-cli",
         &[
-            "concord-dns",
+            "concord-connect",
             "concord-value",
             "concord-remote",
             "concord-http",
@@ -273,8 +271,7 @@ const RESTRICTED: [(&str, &[&str]); 30] = [
     (
         "tokio",
         &[
-            "concord-dns",
-            "concord-tls",
+            "concord-connect",
             "concord-raft",
             "concord-net",
             "concord-audit",
@@ -294,10 +291,10 @@ const RESTRICTED: [(&str, &[&str]); 30] = [
     ("socket2", &["concord-net"]),
     ("hmac", &["concord-auth", "concord-net", "concord-audit"]),
     ("rcgen", &["concord-cli", "concord-server"]),
-    ("rustls", &["concord-tls", "concord-net"]),
+    ("rustls", &["concord-connect", "concord-net"]),
     ("rustls-native-certs", &["concord-remote", "concord-node"]),
-    ("rustls-webpki", &["concord-tls"]),
-    ("tokio-rustls", &["concord-tls", "concord-net"]),
+    ("rustls-webpki", &["concord-connect"]),
+    ("tokio-rustls", &["concord-connect", "concord-net"]),
     ("axum", &["concord-listener", "concord-http", "concord-etcd"]),
     (
         "hyper",

@@ -25,8 +25,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use concord_connect::dns::Resolver;
 use concord_core::ids::NodeId;
-use concord_dns::Resolver;
 use concord_net::tls::{Trust, client_config};
 use concord_raft::StorageError;
 use concord_raft::backup::{BackupDraft, BackupName, BackupSource, BackupTarget};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use concord_dns::{LOOKUP_TIMEOUT, LookupError, Resolver};
+use concord_connect::dns::{LOOKUP_TIMEOUT, LookupError, Resolver};
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1};

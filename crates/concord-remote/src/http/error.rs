@@ -2,7 +2,7 @@
 
 use crate::api::{ErrorBody, ErrorPart};
 pub use crate::error::ClientError;
-use concord_tls as tls;
+use concord_connect::tls;
 use serde_json::Value;
 
 use super::Answer;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use concord_tls::{Trust, client_config};
+use concord_connect::tls::{Trust, client_config};
 
 use super::connection::Connector;
 use super::error::ClientError;
@@ -29,7 +29,7 @@ impl ClientTls {
     pub(super) fn configure(
         &self,
         is_secure: bool,
-        resolver: &concord_dns::Resolver,
+        resolver: &concord_connect::dns::Resolver,
         connect_timeout: Duration,
     ) -> Result<(impl std::any::Any + Clone + Send + Sync + use<>, Connector), ClientError> {
         let trust = match &self.ca_cert {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_dns::{LOOKUP_TIMEOUT, Resolver};
+use concord_connect::dns::{LOOKUP_TIMEOUT, Resolver};
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use object_store::ClientOptions;

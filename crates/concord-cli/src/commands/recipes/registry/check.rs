@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use concord_dns::Resolver;
+use concord_connect::dns::Resolver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_dns::Resolver;
+use concord_connect::dns::Resolver;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use reqwest::Url;

@@ -16,6 +16,8 @@
 mod authority;
 mod certificate;
 mod files;
+pub mod limits;
+mod log_window;
 mod peer_chain;
 mod policy;
 mod reasons;
@@ -42,6 +44,8 @@ pub use self::authority::{Authority, NamePart};
 pub use self::certificate::{CLUSTER_URI, CertificateFacts, NODE_URI, UnfitCertificate};
 use self::files::PemFile;
 pub use self::files::TlsError;
+use self::limits::LOG_REASONS_MAX;
+pub use self::log_window::LogWindow;
 pub use self::peer_chain::PeerChain;
 use self::policy::{Identity, Origin, SYSTEM};
 pub use self::rules::TlsRules;
@@ -49,8 +53,6 @@ pub use self::stream::{
     ALERT_RECORD, HANDSHAKE_RECORD, TlsFailure, TlsServerStream, is_peers_end, is_refused, words,
 };
 use self::verify::{Side, Verifier};
-use crate::limits::LOG_REASONS_MAX;
-use crate::log_window::LogWindow;
 
 /// The certificate files of a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]

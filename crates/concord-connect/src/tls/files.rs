@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::revocation::RevocationList;
-use crate::limits::{PEM_BYTES_MAX, REVOCATIONS_BYTES_MAX};
+use crate::tls::limits::{PEM_BYTES_MAX, REVOCATIONS_BYTES_MAX};
 
 /// Why TLS cannot be set up. Never contains a part of a key.
 #[derive(Debug, thiserror::Error)]

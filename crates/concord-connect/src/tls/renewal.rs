@@ -18,7 +18,7 @@ use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 use super::files::{PemFile, TlsError};
 use super::policy::{self, Identity, Origin};
 use super::with_cause;
-use crate::log_window::LogWindow;
+use crate::tls::log_window::LogWindow;
 
 type Read<T, const FILES: usize> = fn(&[PathBuf; FILES]) -> Result<Arc<T>, TlsError>;
 

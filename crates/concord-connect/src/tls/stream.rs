@@ -13,7 +13,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::certificate::CertificateFacts;
 use super::{Tls, TlsError, reasons};
-use crate::limits::{EXPIRY_CHECK_INTERVAL, PARTING_BYTES_MAX, PARTING_TIMEOUT};
+use crate::tls::limits::{EXPIRY_CHECK_INTERVAL, PARTING_BYTES_MAX, PARTING_TIMEOUT};
 
 /// The listener's side of a connection.
 pub type TlsServerStream<S> = tokio_rustls::server::TlsStream<S>;

@@ -10,7 +10,7 @@ use concord_core::ids::NodeId;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 
 use super::authority::NamePart;
-use crate::limits::CERTIFICATE_WARNING_DAYS;
+use crate::tls::limits::CERTIFICATE_WARNING_DAYS;
 
 const DAY_SECONDS: i64 = 86_400;
 

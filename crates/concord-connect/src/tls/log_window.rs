@@ -5,7 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::limits::{LOG_LINES_MAX, LOG_WINDOW, LOG_WINDOW_MAX};
+use crate::tls::limits::{LOG_LINES_MAX, LOG_WINDOW, LOG_WINDOW_MAX};
 
 /// Admits one line in each window and counts the others. The windows grow while lines are withheld.
 #[derive(Debug, Default)]
