@@ -1,4 +1,4 @@
-//! `sim`: the deterministic simulation of a cluster (`crates/concord-sim`), in an optimized build.
+//! `sim`: the deterministic simulation of a cluster (`testing/concord-sim`), in an optimized build.
 //!
 //! The budget reaches it by environment: `CONCORD_SIM_SEED` runs one seed,
 //! `CONCORD_SIM_SEEDS` that many beside the committed ones, `CONCORD_SIM_MINUTES` for that
@@ -64,7 +64,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
 
 /// Rejects an unknown mutant before the build, which takes minutes.
 fn check_mutant(name: &str) -> Result<(), Failure> {
-    let table = shell::root().join("crates/concord-sim/tests/sim/mutants/table.rs");
+    let table = shell::root().join("testing/concord-sim/tests/sim/mutants/table.rs");
     let table = std::fs::read_to_string(&table).map_err(|error| format!("{}: {error}", table.display()))?;
     if name == "all" || table.contains(&format!("\"{name}\"")) {
         return Ok(());

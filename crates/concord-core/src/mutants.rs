@@ -5,7 +5,7 @@
 //! with `--cfg concord_mutants`, which `cargo xtask sim` makes. In all other builds it is the constant `false`, so neither
 //! the bug nor its name is compiled. This is not a feature, because any crate of a program could switch a feature on.
 //!
-//! `crates/concord-sim/tests/sim/mutants/table.rs` describes each mutant.
+//! `testing/concord-sim/tests/sim/mutants/table.rs` describes each mutant.
 
 #[cfg(all(concord_mutants, not(debug_assertions)))]
 compile_error!("mutants are only for tests: a release must not be built with `--cfg concord_mutants`");

@@ -47,7 +47,7 @@ fn differences(command: &str, one: &Build, workspace: &Build) -> Vec<String> {
         let shared: Vec<&str> = shared.map(|(_, features)| features.as_str()).collect();
         format!(
             "`{command}` compiles {package} again, with the features [{features}] instead of [{}]: add the missing ones \
-             to crates/concord-features/Cargo.toml",
+             to testing/concord-features/Cargo.toml",
             shared.join("] or [")
         )
     };

@@ -9,7 +9,14 @@ use crate::files::{self, Staging};
 use crate::{Failure, shell};
 
 /// All that Cargo needs to load the workspace.
-const PATHS: [&str; 5] = ["Cargo.toml", "Cargo.lock", "benches", "crates", "xtask"];
+const PATHS: [&str; 6] = [
+    "Cargo.toml",
+    "Cargo.lock",
+    "benches",
+    "crates",
+    "testing",
+    "xtask",
+];
 const PROGRAM_MANIFEST: &str = "crates/concord-server/Cargo.toml";
 
 /// Copies the files that git knows or would add.

@@ -1,7 +1,7 @@
 //! Every numbered invariant is stated, upheld in code, checked and tested: none of
 //! the four may be missing, and what the document points at must exist.
 
-use super::source::{Finding, Source, Tree, has_word};
+use super::source::{Finding, Source, Tree, has_word, is_in_a_crate};
 
 const DOCUMENT: &str = "docs/internals/invariants.md";
 const LABELS: [&str; 4] = ["- Upheld by:", "- Checked by:", "- Test:", "- Source:"];
@@ -81,12 +81,7 @@ fn labels(document: &Source, section: &Section<'_>) -> Vec<Finding> {
 fn references(tree: &Tree, document: &Source, section: &Section<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (line, text) in &section.body {
-        for reference in text
-            .split('`')
-            .skip(1)
-            .step_by(2)
-            .filter(|r| r.starts_with("crates/"))
-        {
+        for reference in text.split('`').skip(1).step_by(2).filter(|r| is_in_a_crate(r)) {
             let (path, function) = reference.split_once("::").unwrap_or((reference, ""));
             let exists = match tree.file(path) {
                 Some(file) => function.is_empty() || has_word(&file.text, &format!("fn {function}")),
@@ -103,7 +98,7 @@ fn references(tree: &Tree, document: &Source, section: &Section<'_>) -> Vec<Find
 /// A comment in production code and a test name the number.
 fn uses(tree: &Tree, document: &Source, section: &Section<'_>) -> Vec<Finding> {
     let (mut upheld, mut tested) = (false, false);
-    let may_name_it = |file: &&Source| file.path.starts_with("crates/") && file.text.contains(section.name);
+    let may_name_it = |file: &&Source| is_in_a_crate(&file.path) && file.text.contains(section.name);
     for file in tree.rust().filter(may_name_it) {
         for line in file.lines() {
             if line.in_test {

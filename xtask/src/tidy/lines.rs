@@ -1,6 +1,6 @@
 //! Rules about single lines of code.
 
-use super::source::{Finding, Line, Source, Tree};
+use super::source::{Finding, Line, Source, Tree, is_in_a_crate};
 
 fn matching(tree: &Tree, message: &str, is_bad: impl Fn(&Source, Line<'_>) -> bool) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -103,7 +103,7 @@ pub(super) fn test_name(tree: &Tree) -> Vec<Finding> {
 /// Requires `biased` in each `select!`, so that the chosen branch does not depend on a random number.
 pub(super) fn select_order(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for file in tree.rust().filter(|file| file.path.starts_with("crates/")) {
+    for file in tree.rust().filter(|file| is_in_a_crate(&file.path)) {
         let lines = file.lines();
         for (at, line) in lines.iter().enumerate() {
             let opens = line.code().contains("select! {") && !line.in_test;

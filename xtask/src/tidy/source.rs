@@ -141,7 +141,7 @@ impl Source {
             || path.ends_with("/tests.rs")
             || path.starts_with("benches/criterion/benches/")
             // Only tests use this crate.
-            || path.starts_with("crates/concord-checks/")
+            || path.starts_with("testing/concord-checks/")
     }
 
     /// Whether this is the tidy program, which has to spell what it forbids.
@@ -247,6 +247,11 @@ impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}: {}", self.path, self.line, self.message)
     }
+}
+
+/// Whether a path belongs to a crate of the product, or to one that tests it.
+pub(crate) fn is_in_a_crate(path: &str) -> bool {
+    path.starts_with("crates/") || path.starts_with("testing/")
 }
 
 /// Whether `text` has `word` with no letter, digit or underscore beside it.

@@ -47,8 +47,7 @@ pub(super) fn one_module(tree: &Tree) -> Vec<Finding> {
 
 fn must_be_portable(source: &Source) -> bool {
     source.path.split_once("/src/").is_some_and(|(package, file)| {
-        let is_product = package.starts_with("crates/") && package != "crates/concord-launch";
-        is_product && file != "os.rs" && !file.starts_with("os/")
+        package.starts_with("crates/") && file != "os.rs" && !file.starts_with("os/")
     })
 }
 

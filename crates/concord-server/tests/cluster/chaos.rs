@@ -8,7 +8,7 @@
 //!      └─▶ history ─▶ the checks of the simulator (`concord-checks`)
 //! ```
 //!
-//! A run has the phases of the [simulator](../../../concord-sim/tests/sim/scenario.rs): a cluster forms, faults happen,
+//! A run has the phases of the [simulator](../../../../testing/concord-sim/tests/sim/scenario.rs): a cluster forms, faults happen,
 //! all faults end, and every node must serve again. Then the history is checked.
 //!
 //! `cargo xtask chaos --minutes 60` makes runs for an hour: see `docs/internals/chaos.md`.

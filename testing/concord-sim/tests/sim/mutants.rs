@@ -126,7 +126,7 @@ fn found_again(seeds: u64) -> BTreeMap<&'static str, Found> {
 fn offer(record: &str) {
     let path = concat!(env!("CARGO_TARGET_TMPDIR"), "/mutant-seeds.txt");
     std::fs::write(path, record).expect("Cargo has made the directory");
-    println!("to shorten the next search: cp {path} crates/concord-sim/testdata/");
+    println!("to shorten the next search: cp {path} testing/concord-sim/testdata/");
 }
 
 /// Returns the check that found a violation: the ids of invariants, or the kind of failure.
