@@ -10,6 +10,7 @@ use futures::TryStreamExt as _;
 use futures::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
+use crate::commands::data::prefix::check_closed;
 use crate::commands::data::rights;
 use crate::commands::options::Given as _;
 use crate::error::CliError;
@@ -53,12 +54,7 @@ pub(super) fn check_prefixes(prefixes: &[String]) -> Result<(), CliError> {
             let message = "an empty --prefix would deliver every key: give the prefix of the settings";
             return Err(CliError::Usage(message.to_owned()));
         }
-        if prefix.ends_with(char::is_alphanumeric) {
-            return Err(CliError::Usage(format!(
-                "the prefix `{prefix}` ends in a letter or digit, so it also covers keys such as `{prefix}-old/a`: end it \
-                 with its separator, as in `{prefix}/`"
-            )));
-        }
+        check_closed(prefix).map_err(CliError::Usage)?;
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ use crate::args::ImportArgs;
 use crate::commands::data::compare::{Entry, Sorter};
 use crate::commands::data::key::check_size;
 use crate::commands::data::lines::{Lines, Records, Selection};
+use crate::commands::data::prefix::check_closed;
 use crate::error::CliError;
 use crate::input::{self, is_standard};
 use crate::os;
@@ -33,13 +34,11 @@ pub(super) fn check_target(prefix: &str, args: &ImportArgs) -> Result<(), CliErr
         let message = "--prune would delete every key that the file does not have: give --prefix, or confirm with --all";
         return Err(CliError::Usage(message.to_owned()));
     }
-    if prefix.ends_with(char::is_alphanumeric) && !args.open_prefix {
-        return Err(CliError::Usage(format!(
-            "the prefix `{prefix}` ends in a letter or digit, so --prune would also delete keys such as `{prefix}-old/a`: end \
-             it with its separator, as in `{prefix}/`, or confirm with --open-prefix"
-        )));
+    if args.open_prefix {
+        return Ok(());
     }
-    Ok(())
+    check_closed(prefix)
+        .map_err(|reason| CliError::Usage(format!("{reason}, or let --prune delete them with --open-prefix")))
 }
 
 fn check_key(record: &PutRecord) -> Result<(), Error> {
