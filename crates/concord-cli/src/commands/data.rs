@@ -8,7 +8,7 @@ pub(crate) mod diff;
 pub(crate) mod index;
 pub(crate) mod key;
 pub(crate) mod keyspace;
-mod lines;
+pub(crate) mod lines;
 pub(crate) mod prefix;
 pub(crate) mod query;
 pub(crate) mod rights;

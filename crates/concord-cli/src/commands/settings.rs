@@ -9,6 +9,7 @@ mod mirror;
 mod reload;
 mod run;
 mod setting;
+mod shape;
 mod source;
 mod tree;
 mod variables;

@@ -3,6 +3,7 @@
 mod formats;
 mod mirror;
 mod run;
+mod shapes;
 
 use std::fs::{self, File};
 use std::path::PathBuf;

@@ -69,11 +69,7 @@ async fn an_import_has_one_note_on_keys_that_mirror_cannot_write_as_the_file_has
             Some("line 2: the key `a/k.io/v`"),
         ),
         ("b.toml", "'a/b' = 1\n", None),
-        (
-            "a.yaml",
-            "db:\n  host: h\n  k.io/v: 1\n",
-            Some("line 1: `db` is stored as one document"),
-        ),
+        ("a.yaml", "db:\n  host: h\n  k.io/v: 1\n", None),
     ] {
         let file = saved(folder.path(), name, text);
         let prefix = format!("{name}/");

@@ -31,6 +31,7 @@ use self::deadline::Deadline;
 use self::foreign::Other;
 pub(crate) use self::foreign::record_of;
 pub(crate) use self::selection::Selection;
+pub(crate) use self::settings::is_one_segment;
 pub(crate) use self::source::Records;
 use self::split::Found;
 use crate::error::CliError;

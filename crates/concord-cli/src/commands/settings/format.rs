@@ -38,9 +38,9 @@ impl Format {
     /// Returns the content of the file. A later layer wins.
     pub(super) fn text(self, layers: Vec<Vec<Setting>>) -> Result<String, CliError> {
         match self {
-            Self::Json => json_text(&tree::nested(tree::merged(layers))?),
+            Self::Json => json_text(&tree::nested(tree::merged(layers)?)?),
             Self::Toml => toml_text(layers),
-            Self::Yaml => Ok(yaml::file_text(&tree::nested(tree::merged(layers))?)),
+            Self::Yaml => Ok(yaml::file_text(&tree::nested(tree::merged(layers)?)?)),
             Self::Env => Ok(variables::file_text(&variables::of_layers(layers)?)),
         }
     }
@@ -52,7 +52,7 @@ fn json_text(root: &Document) -> Result<String, CliError> {
 }
 
 fn toml_text(layers: Vec<Vec<Setting>>) -> Result<String, CliError> {
-    let settings = tree::merged(layers);
+    let settings = tree::merged(layers)?;
     for setting in settings.values() {
         if let Some(part) = unfit_for_toml(&setting.value) {
             let reason = format!("has {part}, which TOML cannot hold: change it, or use JSON or YAML");

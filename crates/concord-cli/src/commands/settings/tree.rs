@@ -4,27 +4,27 @@ use std::collections::BTreeMap;
 
 use concord_kv::Document;
 
-use super::setting::{Setting, wrong_key, wrong_value};
+use super::setting::{Setting, wrong_value};
+use super::shape::{self, FolderValue};
 use crate::error::CliError;
 
 /// The most levels of a file, from the key and the value together. Parsers refuse deeper files.
 const LEVELS_MAX: usize = 64;
 
 /// Returns the settings by their names. A later layer replaces the whole value of a name.
-pub(super) fn merged(layers: Vec<Vec<Setting>>) -> BTreeMap<String, Setting> {
+pub(super) fn merged(layers: Vec<Vec<Setting>>) -> Result<BTreeMap<String, Setting>, CliError> {
+    shape::check(&layers, FolderValue::Nothing)?;
     let mut settings = BTreeMap::new();
     for setting in layers.into_iter().flatten() {
         settings.insert(setting.name.clone(), setting);
     }
-    settings
+    Ok(settings)
 }
 
-/// Returns an object with all settings.
-///
-/// A key that is also a folder is refused across prefixes too. If either won, the settings of the other would vanish.
+/// Returns an object with all settings that [`merged`] has returned.
 pub(super) fn nested(settings: BTreeMap<String, Setting>) -> Result<Document, CliError> {
     for setting in settings.values() {
-        check(setting, &settings)?;
+        check_levels(setting)?;
     }
     let mut root = BTreeMap::new();
     for (name, setting) in settings {
@@ -33,19 +33,10 @@ pub(super) fn nested(settings: BTreeMap<String, Setting>) -> Result<Document, Cl
     Ok(Document::Object(root))
 }
 
-fn check(setting: &Setting, all: &BTreeMap<String, Setting>) -> Result<(), CliError> {
+fn check_levels(setting: &Setting) -> Result<(), CliError> {
     if setting.name.split('/').count() + levels_of(&setting.value) > LEVELS_MAX {
         let reason = format!("would be nested more than {LEVELS_MAX} levels deep: flatten it");
         return Err(wrong_value(&setting.key, &reason));
-    }
-    for (end, _) in setting.name.match_indices('/') {
-        if let Some(folder) = all.get(setting.name.split_at(end).0) {
-            let reason = format!(
-                "has a value, and is also the folder of `{:.1024}`: rename or delete one",
-                setting.key
-            );
-            return Err(wrong_key(&folder.key, &reason));
-        }
     }
     Ok(())
 }
@@ -69,7 +60,7 @@ fn insert(folder: &mut BTreeMap<String, Document>, path: &str, value: Document) 
     };
     let entry = folder.entry(name.to_owned());
     let Document::Object(inner) = entry.or_insert_with(|| Document::Object(BTreeMap::new())) else {
-        unreachable!("`check` refuses a key that is also a folder");
+        unreachable!("`merged` refuses a key that is also a folder");
     };
     insert(inner, rest, value);
 }
@@ -82,7 +73,9 @@ mod tests {
     use super::*;
 
     fn json(objects: &[&str]) -> Result<String, String> {
-        let root = nested(merged(examples(objects))).map_err(|error| error.to_string())?;
+        let root = merged(examples(objects))
+            .and_then(nested)
+            .map_err(|error| error.to_string())?;
         Ok(document_to_json(&root))
     }
 

@@ -7,11 +7,16 @@ use concord_kv::Document;
 use concord_value::document_to_json;
 
 use super::setting::{Setting, wrong_key, wrong_value};
+use super::shape::{self, FolderValue};
+use crate::commands::data::lines::is_one_segment;
 use crate::error::CliError;
 use crate::os::RESERVED_VARIABLES;
 
 /// The characters besides letters and digits that need no quotes in an assignment.
 const PLAIN_MARKS: &str = "_-+=.,:/@%^?*![]{}";
+/// The most bytes that the members of mappings add to a prefix. Each repeats the name of its mapping, so they can be much
+/// larger than the document.
+const MEMBER_BYTES_MAX: usize = 16 << 20;
 
 /// The value of a variable, and the key that gives it.
 pub(super) struct Variable {
@@ -21,8 +26,11 @@ pub(super) struct Variable {
 
 /// Returns the variables by their names. A later layer wins.
 pub(super) fn of_layers(layers: Vec<Vec<Setting>>) -> Result<BTreeMap<String, Variable>, CliError> {
+    shape::check(&layers, FolderValue::Text)?;
     let mut all = BTreeMap::new();
-    for layer in layers {
+    for mut layer in layers {
+        let members = Members::of(&layer)?;
+        layer.extend(members);
         all.append(&mut of_layer(layer)?);
     }
     if let Some(variable) = all.values().find(|variable| variable.value.contains('\0')) {
@@ -30,6 +38,66 @@ pub(super) fn of_layers(layers: Vec<Vec<Setting>>) -> Result<BTreeMap<String, Va
         return Err(wrong_value(&variable.key, reason));
     }
     Ok(all)
+}
+
+/// The settings that unsplit mappings would have given without their names that are empty or have a `/`. So adding such a name
+/// to a file takes no variable away.
+#[derive(Default)]
+struct Members {
+    settings: Vec<Setting>,
+    size_bytes: usize,
+}
+
+impl Members {
+    fn of(layer: &[Setting]) -> Result<Vec<Setting>, CliError> {
+        let mut members = Self::default();
+        for Setting { key, name, value } in layer {
+            if let Document::Object(fields) = value
+                && shape::is_unsplit(fields)
+            {
+                members.add(key, name, fields)?;
+            }
+        }
+        Ok(members.settings)
+    }
+
+    /// A document has a limited depth.
+    fn add(
+        &mut self,
+        outer_key: &str,
+        outer_name: &str,
+        fields: &BTreeMap<String, Document>,
+    ) -> Result<(), CliError> {
+        for (field, value) in fields.iter().filter(|(field, _)| is_one_segment(field)) {
+            let key = format!("{outer_key}/{field}");
+            let name = format!("{outer_name}/{field}");
+            self.count(&key, key.len())?;
+            if let Document::Object(inner) = value {
+                self.add(&key, &name, inner)?;
+                if !shape::is_unsplit(inner) {
+                    continue;
+                }
+            }
+            let text = text_of(value.clone());
+            self.count(&key, text.len())?;
+            let value = Document::String(text);
+            self.settings.push(Setting { key, name, value });
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, key: &str, size_bytes: usize) -> Result<(), CliError> {
+        self.size_bytes += size_bytes;
+        if self.size_bytes > MEMBER_BYTES_MAX {
+            let message = format!(
+                "with `{key:.1024}`, the variables from within mappings take more than {} MiB: deliver the settings as JSON, \
+                 TOML or YAML",
+                MEMBER_BYTES_MAX >> 20
+            );
+            return Err(CliError::request("value_too_large", message));
+        }
+        Ok(())
+    }
 }
 
 fn of_layer(layer: Vec<Setting>) -> Result<BTreeMap<String, Variable>, CliError> {
@@ -122,6 +190,27 @@ mod tests {
     }
 
     #[test]
+    fn a_name_with_a_slash_takes_no_variable_from_its_mapping() {
+        let whole = r#"{"db": {"host": "new", "k.io/x": 1, "pool": {"max": 2}}, "plain": {"a": 1}}"#;
+        let text = file(&[r#"{"db.host": "old"}"#, whole]).unwrap();
+        let expected = [
+            r#"DB='{"host":"new","k.io/x":1,"pool":{"max":2}}'"#,
+            "DB_HOST=new",
+            "DB_POOL_MAX=2",
+            r#"PLAIN='{"a":1}'"#,
+        ];
+        assert_eq!(text.lines().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn the_variables_from_within_mappings_have_a_limit() {
+        let name = "n".repeat(MEMBER_BYTES_MAX / 100);
+        let fields: Vec<String> = (0..100).map(|number| format!(r#""m{number}": 1"#)).collect();
+        let object = format!(r#"{{"db": {{"/": 1, "{name}": {{{}}}}}}}"#, fields.join(","));
+        assert!(file(&[&object]).unwrap_err().contains("more than 16 MiB"));
+    }
+
+    #[test]
     fn a_refusal_names_the_key_and_not_the_value() {
         for (object, key) in [
             (r#"{"path": "secret"}"#, "`0/path`"),
@@ -129,6 +218,7 @@ mod tests {
             (r#"{"2fa": "secret"}"#, "`0/2fa`"),
             (r#"{"a-b": "secret", "a/b": "secret"}"#, "`0/a-b`"),
             (r#"{"a": "secret\u0000"}"#, "`0/a`"),
+            (r#"{"a": {"/": 1, "b": "secret"}, "a-b": "secret"}"#, "`0/a/b`"),
         ] {
             let error = file(&[object]).unwrap_err();
             assert!(error.contains(key) && !error.contains("secret"), "{error}");

@@ -157,7 +157,6 @@ impl Walk {
                     self.object(text, &format!("{key}{SEPARATOR}"), inner, depth + 1)?;
                     continue;
                 }
-                self.settings.note_whole(line, &key);
             }
             // The reason is left out, because it can contain the value.
             if document_from_json(value).is_err() {

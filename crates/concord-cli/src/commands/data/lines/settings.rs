@@ -12,7 +12,7 @@ use super::split::Found;
 pub(super) const SEPARATOR: &str = "/";
 
 /// Returns whether a name stays one name when a key with it is split again.
-pub(super) fn is_one_segment(name: &str) -> bool {
+pub(crate) fn is_one_segment(name: &str) -> bool {
     !name.is_empty() && !name.contains(SEPARATOR)
 }
 
@@ -39,8 +39,6 @@ pub(super) struct Settings {
     /// Each key repeats the name of its table, so the keys can be much larger than the file.
     key_bytes: usize,
     records: Vec<Found>,
-    /// Names the first mapping that is stored as one document.
-    whole_note: Option<String>,
 }
 
 impl Settings {
@@ -72,20 +70,10 @@ impl Settings {
         Ok(())
     }
 
-    /// Notes that a mapping is not split. One added name causes that, and programs may rely on the keys that it had before.
-    pub(super) fn note_whole(&mut self, line: usize, key: &str) {
-        self.whole_note.get_or_insert_with(|| {
-            format!(
-                "line {line}: `{key:.200}` is stored as one document, because a name in it is empty or has `/`. So `concord mirror` \
-                 keeps its names, but it gives no keys below it, and only one variable. --prune deletes such keys of earlier imports"
-            )
-        });
-    }
-
     /// Returns the records in the order of the file, which `--from-line` needs.
     pub(super) fn finish(mut self) -> Parsed {
         self.records.sort_by_key(|found| found.place.line);
-        let notes = self.note_on_folder().into_iter().chain(self.whole_note).collect();
+        let notes = self.note_on_folder().into_iter().collect();
         Parsed {
             records: self.records,
             notes,
@@ -100,7 +88,7 @@ impl Settings {
             next.starts_with(&folder).then(|| {
                 format!(
                     "line {line}: `{key:.200}` has a value, and is also the folder of `{next:.200}`. `concord mirror` refuses \
-                     such keys for JSON, TOML and YAML: rename one, or deliver them with `concord run` or a .env file"
+                     such keys for JSON, TOML and YAML: rename one. They can be variables if that value is text"
                 )
             })
         })

@@ -35,12 +35,11 @@ fn add(settings: &mut Settings, prefix: &str, first_line: usize, fields: &[Field
         // A field from an earlier line came through an alias, and counts for the line that uses it.
         let line = field.line.max(first_line);
         let key = settings.key(line, prefix, &field.name)?;
-        if let Content::Mapping(inner) = &field.value.content {
-            if inner.iter().all(|field| is_one_segment(&field.name)) {
-                add(settings, &format!("{key}{SEPARATOR}"), line, inner)?;
-                continue;
-            }
-            settings.note_whole(line, &key);
+        if let Content::Mapping(inner) = &field.value.content
+            && inner.iter().all(|field| is_one_segment(&field.name))
+        {
+            add(settings, &format!("{key}{SEPARATOR}"), line, inner)?;
+            continue;
         }
         let value = serde_json::to_string(&*field.value).map_err(|error| format!("line {line}: {error}"))?;
         settings.add(line, key, value)?;
