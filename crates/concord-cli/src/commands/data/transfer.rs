@@ -12,6 +12,7 @@ mod checks;
 mod etcd;
 mod export;
 mod hash;
+mod leftovers;
 mod plan;
 mod preview;
 mod revisions;
@@ -56,7 +57,7 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     }
     let checked = checks::look_ahead(session, path, selection.clone(), args).await;
     checked.map_err(|error| stopped(error, "wrote 0 records".to_owned()))?;
-    let done = write_all(session, path, checks::lines(selection, args), args).await?;
+    let done = write_all(session, path, selection, args).await?;
     report(&mut session.out, done, args)
 }
 
@@ -117,10 +118,13 @@ fn report(out: &mut Out, done: Done, args: &ImportArgs) -> Result<(), CliError> 
 async fn write_all(
     session: &mut Session,
     path: &Path,
-    mut batch: Lines,
+    selection: Selection,
     args: &ImportArgs,
 ) -> Result<Done, CliError> {
     let (mut records, total) = Records::open(path, &args.read, args.from_line)?;
+    let checked = leftovers::check(&session.db, &mut records, &selection, args).await;
+    checked.map_err(|error| stopped(error, "wrote 0 records".to_owned()))?;
+    let mut batch = checks::lines(selection, args);
     let mut progress = Progress::new("importing", total);
     let (mut sender, mut done) = (Sender::new(), Done::default());
     loop {

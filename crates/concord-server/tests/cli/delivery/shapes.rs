@@ -48,3 +48,55 @@ async fn prefixes_with_contradicting_structures_are_refused() {
         "last 1\n"
     );
 }
+
+#[tokio::test]
+async fn an_import_needs_prune_to_change_the_structure_of_a_setting() {
+    let setup = Setup::new().await;
+    for other in [UNSPLIT, "db: hunter2\n", "db: [hunter2]\n"] {
+        for (old, new) in [(SPLIT, other), (other, SPLIT)] {
+            import(&setup, old, "app/ --prune");
+            let before = setup.ok("export");
+            setup.write("in.yaml", &format!("a: 1\n{new}db-pool: 1\n"));
+            setup.fails("import in.yaml --to-prefix app/", 4, "--prune");
+            setup.fails("import in.yaml --to-prefix app/ --dry-run", 4, "`app/db/host`");
+            assert_eq!(setup.ok("export"), before);
+        }
+    }
+    import(&setup, SPLIT, "app/ --prune");
+    setup.write("in.json", r#"{"db": "hunter2"}"#);
+    setup.fails(
+        "import in.json --format json-nested --to-prefix app/",
+        4,
+        "--prune",
+    );
+
+    import(&setup, "d: 1\ndb: {port: 2}\n", "app/");
+    assert_eq!(
+        setup.ok("run --prefix app/ -- echo $D $DB_HOST $DB_PORT"),
+        "1 old 2\n"
+    );
+}
+
+#[tokio::test]
+async fn properties_and_toml_can_add_keys_below_text() {
+    let setup = Setup::new().await;
+    setup.write("a.properties", "log=a\n");
+    setup.write("b.properties", "log.db=b\n");
+    setup.write("c.toml", "log.db.sql = 'c'\n");
+    for file in ["a.properties", "b.properties", "c.toml"] {
+        setup.ok(&format!("import {file} --to-prefix app/"));
+    }
+    assert_eq!(
+        setup.ok("run --prefix app/ -- echo $LOG $LOG_DB $LOG_DB_SQL"),
+        "a b c\n"
+    );
+}
+
+#[tokio::test]
+async fn a_token_that_may_only_write_can_import_yaml() {
+    let setup = Setup::with_tokens().await;
+    setup.ok("role create writer --permissions write --at app/*");
+    setup.write("token", &setup.ok("token create --name ci --role writer"));
+    import(&setup, SPLIT, "app/ --token-file token");
+    assert_eq!(setup.ok("get app/db/host"), "old\n");
+}

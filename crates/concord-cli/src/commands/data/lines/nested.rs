@@ -96,7 +96,7 @@ pub(super) fn of_json(text: &str) -> Result<Parsed, String> {
         note: None,
     };
     walk.object(text, "", root, 1)?;
-    Ok(walk.finish())
+    Ok(walk.settings.finish_tree())
 }
 
 /// Returns a record for each value outside of arrays.

@@ -21,6 +21,8 @@ pub(super) struct Parsed {
     pub(super) records: Vec<Found>,
     /// Says which keys do not have the structure of the file.
     pub(super) notes: Vec<String>,
+    /// The line of each key. It is empty unless [`Settings::finish_tree`] has filled it.
+    pub(super) tree_keys: BTreeMap<String, usize>,
 }
 
 impl From<Vec<Found>> for Parsed {
@@ -28,6 +30,7 @@ impl From<Vec<Found>> for Parsed {
         Self {
             records,
             notes: Vec::new(),
+            tree_keys: BTreeMap::new(),
         }
     }
 }
@@ -71,12 +74,23 @@ impl Settings {
     }
 
     /// Returns the records in the order of the file, which `--from-line` needs.
-    pub(super) fn finish(mut self) -> Parsed {
+    pub(super) fn finish(self) -> Parsed {
+        Parsed {
+            tree_keys: BTreeMap::new(),
+            ..self.finish_tree()
+        }
+    }
+
+    /// Also returns the keys, so that an import can refuse stored keys that contradict their structure.
+    ///
+    /// This is not for .properties, where a name may be a value and a folder, nor for TOML, whose imports existing scripts rely on.
+    pub(super) fn finish_tree(mut self) -> Parsed {
         self.records.sort_by_key(|found| found.place.line);
         let notes = self.note_on_folder().into_iter().collect();
         Parsed {
             records: self.records,
             notes,
+            tree_keys: self.lines_by_key,
         }
     }
 

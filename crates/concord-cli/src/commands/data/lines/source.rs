@@ -1,5 +1,6 @@
 //! Opens an input, and chooses the reader for its format. Each reader gives its records as JSON.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
@@ -50,6 +51,7 @@ enum Reader {
 struct Whole {
     rest: std::vec::IntoIter<Found>,
     notes: Vec<String>,
+    tree_keys: BTreeMap<String, usize>,
     bytes: u64,
     ends_within_line: bool,
 }
@@ -145,6 +147,14 @@ impl Records {
     pub(crate) fn without_notes(mut self) -> Self {
         self.has_notes = false;
         self
+    }
+
+    /// Returns the line of each key of YAML or nested JSON. Other formats give none.
+    pub(crate) fn take_tree_keys(&mut self) -> BTreeMap<String, usize> {
+        match &mut self.reader {
+            Reader::Json(_) | Reader::Csv(_) => BTreeMap::new(),
+            Reader::Whole(file) => std::mem::take(&mut file.tree_keys),
+        }
     }
 
     /// Returns whether the records are JSON, as in every export.
@@ -275,10 +285,15 @@ fn whole<P: Into<Parsed>>(
         text::checked(&bytes).map_err(|place| CliError::request("invalid_value", place.to_string()))?;
     // A file from Windows gives the same values of several lines.
     let parsed = parse(&text.replace("\r\n", "\n").replace('\r', "\n")).map_err(invalid)?;
-    let Parsed { records, notes } = parsed.into();
+    let Parsed {
+        records,
+        notes,
+        tree_keys,
+    } = parsed.into();
     Ok(Reader::Whole(Whole {
         rest: records.into_iter(),
         notes,
+        tree_keys,
         bytes: size as u64,
         ends_within_line: !text.is_empty() && !text.ends_with(['\n', '\r']),
     }))

@@ -26,7 +26,7 @@ pub(super) fn records(text: &str) -> Result<Parsed, String> {
             ));
         }
     }
-    Ok(settings.finish())
+    Ok(settings.finish_tree())
 }
 
 /// Adds the fields of a mapping that starts in `first_line`. The tree has a limited depth.

@@ -7,6 +7,7 @@ use concord_core::plural::counted;
 use concord_http::json::PutRecord;
 use concord_kv::{Error, Key};
 
+use super::leftovers;
 use crate::args::ImportArgs;
 use crate::commands::data::compare::{Entry, Sorter};
 use crate::commands::data::key::check_size;
@@ -84,6 +85,7 @@ pub(super) async fn read_all(
     args: &ImportArgs,
 ) -> Result<Sorter, CliError> {
     let (mut records, total) = Records::open(path, &args.read, args.from_line)?;
+    leftovers::check(&session.db, &mut records, &selection, args).await?;
     let mut progress = Progress::new("reading", total);
     let mut batch = lines(selection, args);
     let mut sorter = match args.if_absent {
