@@ -96,7 +96,7 @@ pub(super) fn of_json(text: &str) -> Result<Parsed, String> {
         note: None,
     };
     walk.object(text, "", root, 1)?;
-    Ok(walk.finish())
+    Ok(walk.settings.finish_tree())
 }
 
 /// Returns a record for each value outside of arrays.
@@ -157,7 +157,6 @@ impl Walk {
                     self.object(text, &format!("{key}{SEPARATOR}"), inner, depth + 1)?;
                     continue;
                 }
-                self.settings.note_whole(line, &key);
             }
             // The reason is left out, because it can contain the value.
             if document_from_json(value).is_err() {
