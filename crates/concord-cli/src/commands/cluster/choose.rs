@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _, Write as _};
 
 use concord_core::options::CHANGE_TIMEOUT;
-use concord_remote::http::{ClientError, Request};
+use concord_remote::http::Request;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -83,14 +83,7 @@ async fn send(session: &Session, keep: Option<&str>, plan: Option<&str>) -> Resu
     let client = session
         .client
         .with_timeout(session.client.timeout() + CHANGE_TIMEOUT);
-    match client.send(&request.waiting(CHANGE_TIMEOUT)).await {
-        Err(ClientError::Refused { status: 404, .. }) => {
-            let message =
-                "this server cannot choose between clusters, which needs release 0.7: upgrade its nodes";
-            Err(CliError::request("unsupported", message))
-        }
-        answer => Ok(answer?.data()?),
-    }
+    Ok(client.send(&request.waiting(CHANGE_TIMEOUT)).await?.data()?)
 }
 
 /// Asks on the terminal which cluster to keep.
