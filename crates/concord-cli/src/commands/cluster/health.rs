@@ -3,7 +3,7 @@
 //! Every endpoint is asked, because one node may be cut off from a cluster that works.
 
 use concord_kv::interface::directory::ProgramState;
-use concord_remote::http::{Client, ClientError, Request};
+use concord_remote::http::{Client, Request};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -146,14 +146,7 @@ fn add(health: &mut Health, (check, level): (&str, &str), message: String, advic
 }
 
 async fn ask(node: &Client) -> Result<Health, CliError> {
-    match node.send(&Request::get("/api/v1/cluster/health")).await {
-        Err(ClientError::Refused { status: 404, .. }) => {
-            let message =
-                "this server has no health check, which needs release 0.3: use `concord top --once`";
-            Err(CliError::request("unsupported", message))
-        }
-        answer => Ok(answer?.data()?),
-    }
+    Ok(node.send(&Request::get("/api/v1/cluster/health")).await?.data()?)
 }
 
 /// Returns the first answer with a quorum, or else the first answer, with findings about the other endpoints.
