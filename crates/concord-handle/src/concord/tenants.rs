@@ -91,11 +91,7 @@ impl Concord {
         plan: concord_core::options::ReadPlan,
         of_all: bool,
     ) -> Result<Vec<String>, Error> {
-        match call::tenants_with_services(self, plan, of_all).await {
-            // A server before 0.10.0 lists the services of a tenant only by its prefix.
-            Err(error) if error.kind() == crate::error::ErrorKind::Unsupported => Ok(Vec::new()),
-            tenants => tenants,
-        }
+        call::tenants_with_services(self, plan, of_all).await
     }
 
     /// Returns the tenant to which the token of the caller belongs: for interfaces.
