@@ -36,11 +36,7 @@ impl Concord {
     pub(crate) async fn poll_position(&self, series: Series, first: &[u8]) -> Result<(u64, bool), Error> {
         let plan = ReadPlan::new(ReadConsistency::Leader, self.request_timeout());
         let [digest, first] = [&series.0, first].map(bytes::Bytes::copy_from_slice);
-        match call::poll_position(self, plan, digest, first).await {
-            // With a server before 0.11.0, the request repeats all earlier polls.
-            Err(error) if error.kind() == ErrorKind::Unsupported => Ok((0, false)),
-            found => found,
-        }
+        call::poll_position(self, plan, digest, first).await
     }
 
     /// I33: returns whether an earlier attempt of the current request has committed its closure. If none has, no delayed
