@@ -66,7 +66,6 @@ impl Discovery {
             if may_hold_leases && is_alive.is_none() {
                 is_alive = GuestLock::take(self.directory.path());
             }
-            progress.cache.expect_next_owner();
             match found {
                 Found::Owner(stream) => self.use_owner(stream, &mut must_stop).await,
                 Found::Node(node) => {

@@ -40,12 +40,9 @@ impl Concord {
     #[doc(hidden)]
     pub async fn get_with_stamp(&self, key: &[u8], plan: ReadPlan) -> Result<(Found, Option<String>), Error> {
         if let Backend::Remote(remote) = &self.answering().0
-            && let Some(guest) = self.guest()
+            && self.guest().is_some()
         {
-            let cache = &guest.guest.progress.cache;
-            let (found, grant) = cache
-                .fetch(self, remote, plan, key_of(key)?, Needs::Record)
-                .await?;
+            let (found, grant) = call::send(remote, plan, &key_of(key)?, Needs::Record).await?;
             return Ok((found, grant.map(|grant| grant.to_string())));
         }
         let found = self.get(key).plan(plan).await?;

@@ -7,7 +7,6 @@ use std::fmt;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use concord_core::key::Key;
@@ -25,7 +24,7 @@ use crate::answer::{Answer, Entry};
 use crate::concord::read::Needs;
 use crate::concord::remote::Remote;
 use crate::concord::{Concord, Operation, call};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::os;
 
 /// The memory of a cache. A full one is emptied, because its answers would end within seconds anyway.
@@ -40,8 +39,6 @@ const CLOCK_LAG: Duration = Duration::from_millis(200);
 /// The answers that all handles of one guest have got.
 pub(in crate::concord) struct Cache {
     path: PathBuf,
-    /// Whether the present owner has an earlier release.
-    is_unsupported: AtomicBool,
     credits: Credits,
     contents: RwLock<Option<Contents>>,
 }
@@ -115,7 +112,7 @@ impl Remote {
         }
         Operation::waiting(async move {
             let sent_at = OsClock.uptime();
-            let (found, grant) = cache.fetch(db, self, plan, wanted.key.clone(), needs).await?;
+            let (found, grant) = super::call::send(self, plan, &wanted.key, needs).await?;
             if let Some((grant, sent_at)) = grant.zip(sent_at) {
                 cache.keep(wanted, &found, &grant, sent_at);
             }
@@ -128,41 +125,14 @@ impl Cache {
     pub(in crate::concord) fn new(directory: &Path) -> Self {
         Self {
             path: directory.join(STAMPS),
-            is_unsupported: AtomicBool::new(false),
             credits: Credits::new(),
             contents: RwLock::default(),
         }
     }
 
-    /// Asks for stamps again, because the next owner may have another release.
-    pub(in crate::concord) fn expect_next_owner(&self) {
-        self.is_unsupported.store(false, Ordering::Relaxed);
-    }
-
     /// Frees the memory and the file of a handle that is no longer a guest.
     pub(in crate::concord) fn release(&self) {
         *self.contents.write() = None;
-    }
-
-    /// Reads a key at the owner, with a stamp if that grants one.
-    pub(super) async fn fetch(
-        &self,
-        db: &Concord,
-        remote: &Remote,
-        mut plan: ReadPlan,
-        key: Key,
-        needs: Needs,
-    ) -> Result<(Found, Option<Grant>), Error> {
-        if !self.is_unsupported.load(Ordering::Relaxed) {
-            let began = tokio::time::Instant::now();
-            match super::call::send(remote, plan, &key, needs).await {
-                Err(error) if error.kind() == ErrorKind::Unsupported => {}
-                answered => return answered,
-            }
-            self.is_unsupported.store(true, Ordering::Relaxed);
-            plan.timeout = plan.timeout.saturating_sub(began.elapsed());
-        }
-        Ok((call::get(db, plan, key, None).await?, None))
     }
 
     fn hit(&self, wanted: &CacheKey, needs: Needs) -> Option<Found> {

@@ -16,7 +16,7 @@ use crate::concord::read::Needs;
 use crate::concord::remote::Remote;
 use crate::error::Error;
 
-/// Sends the call. An owner of an earlier release answers `unsupported`.
+/// Reads a key at the owner, with a stamp if that grants one.
 pub(super) async fn send(
     remote: &Remote,
     plan: ReadPlan,
@@ -32,10 +32,6 @@ pub(super) async fn send(
 }
 
 pub(in crate::concord) fn is_stamped_get(call: &Bytes) -> bool {
-    #[cfg(test)]
-    if super::planted::is_earlier_release() {
-        return false;
-    }
     u64::read(&mut Input::new(call, 0)).is_ok_and(|number| number == STAMPED_GET)
 }
 

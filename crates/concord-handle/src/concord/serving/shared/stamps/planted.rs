@@ -24,8 +24,6 @@ pub(super) enum Bug {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub(super) enum Behaviour {
     Correct,
-    /// It does not know the call, and leaves the stamps of its predecessor as they are.
-    EarlierRelease,
     Faulty(Bug),
 }
 
@@ -34,10 +32,6 @@ pub(super) static BEHAVIOUR: OnceLock<Behaviour> = OnceLock::new();
 
 pub(super) fn has(bug: Bug) -> bool {
     BEHAVIOUR.get() == Some(&Behaviour::Faulty(bug))
-}
-
-pub(super) fn is_earlier_release() -> bool {
-    BEHAVIOUR.get() == Some(&Behaviour::EarlierRelease)
 }
 
 /// Runs between a read and its grant.
@@ -61,15 +55,13 @@ pub(super) fn before_clearing(publish: &dyn Fn()) {
 
 /// Runs before a node starts. A file under another name keeps its stamps for those who have it open.
 pub(in crate::concord) fn before_takeover(directory: &Path) {
-    if !has(Bug::KeepStampsAtTakeover) && !is_earlier_release() {
+    if !has(Bug::KeepStampsAtTakeover) {
         return;
     }
     let path = directory.join(STAMPS);
     let Ok(file) = File::open(&path) else { return };
     // Python would notice a file without any name.
     fs::rename(&path, path.with_extension("kept")).unwrap();
-    if has(Bug::KeepStampsAtTakeover) {
-        file.lock().unwrap();
-        std::mem::forget(file);
-    }
+    file.lock().unwrap();
+    std::mem::forget(file);
 }

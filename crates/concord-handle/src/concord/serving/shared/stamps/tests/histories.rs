@@ -134,19 +134,18 @@ struct Processes {
     /// Between two rounds, the last one is the owner.
     workers: Vec<Worker>,
     directory: TempDir,
-    /// That of each further process.
     behaviour: Behaviour,
     rounds: usize,
 }
 
 impl Processes {
-    fn start(first: Behaviour, others: Behaviour) -> Self {
+    fn start(behaviour: Behaviour) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let workers = vec![Worker::start(directory.path(), first)];
+        let workers = vec![Worker::start(directory.path(), behaviour)];
         let mut processes = Self {
             workers,
             directory,
-            behaviour: others,
+            behaviour,
             rounds: 0,
         };
         processes.fill_up();
@@ -251,24 +250,11 @@ fn i6_histories_with_hits_are_linearizable_under_all_faults() {
     if serve_if_worker() {
         return;
     }
-    let mut processes = Processes::start(Behaviour::Correct, Behaviour::Correct);
+    let mut processes = Processes::start(Behaviour::Correct);
     for fault in FAULTS.repeat(3) {
         let hits = processes.round(fault);
         assert!(matches!(hits, Ok(1..)), "{fault:?}: {hits:?}");
     }
-}
-
-#[test]
-fn i6_histories_are_linearizable_before_and_after_an_owner_of_an_earlier_release() {
-    let mut older = Processes::start(Behaviour::Correct, Behaviour::EarlierRelease);
-    assert!(older.round(Fault::Kill).unwrap() > 0);
-    assert_eq!(older.round(Fault::Writes), Ok(0));
-    let mut newer = Processes::start(Behaviour::EarlierRelease, Behaviour::Correct);
-    assert_eq!(newer.round(Fault::Writes), Ok(0));
-    newer.round(Fault::Kill).unwrap();
-    // A guest that the earlier owner has refused asks the next one again.
-    let history = History::default();
-    repeat_until(|| history.get(&mut newer.workers[1]).is_hit);
 }
 
 #[test]
@@ -278,7 +264,7 @@ fn each_planted_bug_gives_a_history_that_is_not_linearizable() {
         (Bug::GrantWithoutComparison, Fault::Writes),
         (Bug::KeepStampsAtTakeover, Fault::Kill),
     ] {
-        let mut processes = Processes::start(Behaviour::Faulty(bug), Behaviour::Faulty(bug));
+        let mut processes = Processes::start(Behaviour::Faulty(bug));
         repeat_until(|| matches!(processes.round(fault), Err(Verdict::NotLinearizable { .. })));
         eprintln!("{bug:?} was found in round {}", processes.rounds);
     }
