@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_api::login::{LoginAnswer, PATH, WRONG_PASSWORD};
+use concord_api::login::{LoginAnswer, PATH};
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use serde_json::json;
@@ -165,8 +165,8 @@ impl Client {
         let request = user.request.build(&self.http, endpoint, None);
         let sent = request.headers(self.headers(endpoint, None)).send().await;
         let response = sent.map_err(|error| ClientError::transport(endpoint, &error, Effect::Reads))?;
-        let answer = receive(endpoint, response, Effect::Reads, false).await;
-        let answer: LoginAnswer = answer.map_err(|error| explained(endpoint, error))?.data()?;
+        let answer = receive(endpoint, response, Effect::Reads, false).await?;
+        let answer: LoginAnswer = answer.data()?;
         let token = answer.token.as_deref().map(Token::new).transpose()?;
         if let Some(token) = token.clone() {
             let ttl = Duration::from_millis(answer.ttl_ms).min(TIMEOUT_MAX);
@@ -190,20 +190,4 @@ pub(super) fn take_users(http: &reqwest::Client, endpoints: &mut [String]) -> Ha
         Some((endpoint.clone(), basic))
     };
     endpoints.iter_mut().filter_map(take).collect()
-}
-
-/// Tells a node of an earlier release from a wrong password. Such a node wants a token for the route that it lacks.
-fn explained(endpoint: &str, error: ClientError) -> ClientError {
-    let reason = error.details().get("reason").and_then(|reason| reason.as_str());
-    if error.code() != "unauthorized" || reason == Some(WRONG_PASSWORD) {
-        return error;
-    }
-    ClientError::Refused {
-        endpoint: endpoint.to_owned(),
-        status: 401,
-        code: "unauthorized".to_owned(),
-        message: "this node accepts passwords only from clients of etcd: upgrade it, or use a token"
-            .to_owned(),
-        details: json!({ "outdated": true }),
-    }
 }

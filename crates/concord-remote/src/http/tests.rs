@@ -454,10 +454,6 @@ const LOGIN: Text = (
     r#"{"status":"ok","data":{"token":"first","ttl_ms":3600000}}"#,
 );
 const BRIEF_LOGIN: Text = ("200 OK", r#"{"status":"ok","data":{"token":"brief","ttl_ms":0}}"#);
-const NO_TOKEN: Text = (
-    "401 Unauthorized",
-    r#"{"status":"error","error":{"code":"unauthorized","message":"x","details":{}}}"#,
-);
 
 fn with_password(nodes: &[&Fake]) -> Client {
     let endpoints = nodes.iter().map(|node| node.address.to_string());
@@ -490,13 +486,11 @@ async fn a_client_logs_in_again_only_when_its_login_is_due() {
 }
 
 #[tokio::test]
-async fn a_login_passes_nodes_that_fail_or_take_no_passwords() {
-    let (gone, old) = (fake(&[Step::Vanish]).await, fake(&[Step::Answer(NO_TOKEN)]).await);
-    let new = fake(&[Step::Answer(LOGIN), Step::Answer(OK)]).await;
+async fn a_login_passes_nodes_that_fail() {
+    let gone = fake(&[Step::Vanish]).await;
+    let node = fake(&[Step::Answer(LOGIN), Step::Answer(OK)]).await;
     let read = Request::get("/api/v1/whoami");
-    with_password(&[&gone, &old, &new]).send(&read).await.unwrap();
-    let error = with_password(&[&old]).send(&read).await.unwrap_err();
-    assert!(error.to_string().contains("upgrade it"), "{error}");
+    with_password(&[&gone, &node]).send(&read).await.unwrap();
     let write = Request::put("/api/v1/kv/a");
     assert!(
         !with_password(&[&gone])
