@@ -66,7 +66,7 @@ pub(super) fn service(path: &Path, running: &ServerRecord) -> Result<(), CliErro
 }
 
 /// Checks the settings in another process than the server that runs, and returns them.
-pub(super) fn beside_server(path: &Path) -> Result<Settings, CliError> {
+fn beside_server(path: &Path) -> Result<Settings, CliError> {
     let next = Settings::load(path)?;
     files(&next.config, None)?;
     // The server has loaded an unchanged file, so it has the port itself.

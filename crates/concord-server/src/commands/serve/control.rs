@@ -116,21 +116,6 @@ pub(super) fn restart(path: &Path) -> Result<(), CliError> {
     std::env::set_current_dir(path).map_err(|error| unusable(path, error))?;
     // The running server checks the file too, but may have a program that does not know all its settings.
     Settings::load(path)?;
-    let running = ServerRecord::running(Path::new(HERE));
-    // A server of release 0.8 ends without a check.
-    if let Some(server) = running
-        && server.upgrades_to.is_none()
-    {
-        // The ordinary start replaces a detached one, after it has checked the settings as the user of the directory.
-        if server.is_detached {
-            return Ok(());
-        }
-        check::beside_server(path)?;
-        // It starts the installed program without `--restart`. In the foreground, only a second restart upgrades the store.
-        if !server.is_service {
-            restart_in_process(path)?;
-        }
-    }
     restart_in_process(path)
 }
 
