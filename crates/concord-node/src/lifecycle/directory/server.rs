@@ -59,7 +59,7 @@ pub struct ServerRecord {
 }
 
 impl ServerRecord {
-    /// Returns the record of the server that runs. A server of release 0.7 has none.
+    /// Returns the record of the server that runs. On a full disk, a server may have none.
     pub fn running(data_dir: &Path) -> Option<Self> {
         HeldFile::read(&data_dir.join(RECORD))
     }

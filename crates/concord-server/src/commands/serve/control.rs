@@ -1,7 +1,7 @@
 //! Stops, restarts and replaces the running server.
 //!
-//! The request is a file in the directory, because a process id means nothing in another container. A server of release
-//! 0.7 does not look for it, and gets a signal. A server that refuses a restart puts its cause into the same file.
+//! The request is a file in the directory, because a process id means nothing in another container. A server that could
+//! not write its record gets a signal instead. A server that refuses a restart puts its cause into the same file.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use concord_cli::CliError;
 use concord_kv::interface::directory::is_locked;
-use concord_kv::interface::directory::server::{self, PROCESS_ID, SOCKET, ServerRecord};
+use concord_kv::interface::directory::server::{self, SOCKET, ServerRecord};
 
 use super::check;
 use super::directory::{HERE, pause, unusable};
@@ -157,7 +157,7 @@ fn restart_in_process(path: &Path) -> Result<(), CliError> {
 /// The server that runs now.
 enum Running {
     Recorded(ServerRecord),
-    /// It has release 0.7, or a full disk. It has no process id in another container.
+    /// A full disk has kept it from writing its record. It has no process id in another container.
     Unrecorded(Option<u32>),
 }
 
@@ -187,7 +187,7 @@ impl Running {
             Self::Recorded(server) => request.send(server),
             Self::Unrecorded(Some(process)) => daemon::terminate(*process),
             Self::Unrecorded(None) => Err(io::Error::other(
-                "it has an earlier release, and runs in another container: run this command there",
+                "it could not write its record, and runs in another container: run this command there",
             )),
         }
     }
@@ -246,7 +246,8 @@ pub(super) fn replace(
     has_asked: &Cell<bool>,
 ) -> Result<bool, CliError> {
     let Some(running) = ServerRecord::running(Path::new(HERE)) else {
-        return Ok(own.is_service() && terminate_earlier_release());
+        // On a full disk, a server has no record. It stays.
+        return Ok(false);
     };
     if !own.replaces(&running) {
         return Ok(false);
@@ -269,14 +270,4 @@ pub(super) fn replace(
     }
     has_asked.set(Request::Replace.send(&running).is_ok());
     Ok(has_asked.get())
-}
-
-/// Ends a server of release 0.7, which has no record. Returns whether it has.
-fn terminate_earlier_release() -> bool {
-    // On a full disk, a server of this release has neither its record nor its process id. It stays.
-    if !fs::metadata(PROCESS_ID).is_ok_and(|file| file.len() > 0) {
-        return false;
-    }
-    let process = daemon::listener_of(SOCKET).ok().flatten();
-    process.is_some_and(|process| daemon::terminate(process).is_ok())
 }
