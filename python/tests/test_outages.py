@@ -20,8 +20,8 @@ from concord_kv._transport import semaphore
 OVERLOADED = rejection(503, "overloaded", retryable=True)
 RATE_LIMITED = rejection(429, "rate_limited", retryable=True, retry_after_ms=300)
 FORGOTTEN = rejection(504, "outcome_unknown", may_have_written=True, reason="forgotten")
-# What release 0.6 answers for the routes that it lacks.
-UNKNOWN_ROUTE = rejection(404, "not_found", retryable=False, path="/api/v1/other")
+# What a node answers for a route that it lacks.
+UNKNOWN_ROUTE = rejection(404, "not_found", retryable=False, route="/api/v1/other", path="/api/v1/other")
 
 
 def refuse(relay, part, answers):
@@ -104,7 +104,7 @@ def test_no_long_poll_exceeds_30_seconds(relayed, relay, remote):
     assert max(waits.values()) <= 30_000
 
 
-@pytest.mark.parametrize("answer", [OVERLOADED, UNKNOWN_ROUTE], ids=["full", "release 0.6"])
+@pytest.mark.parametrize("answer", [OVERLOADED, UNKNOWN_ROUTE], ids=["full", "unknown route"])
 @pytest.mark.parametrize("refuses", ["/", "/claim"], ids=["from the start", "later"])
 def test_writes_and_workers_leave_a_node_that_refuses_them(relay, node, answer, refuses):
     refuse(relay, refuses, itertools.repeat(answer))

@@ -123,8 +123,8 @@ def from_server(code: str, message: str, details: dict[str, Any]) -> Error:
         return OutcomeUnknown(code, message, details)
     if details.get("retryable") or code == "storage_failed":
         return Unavailable(code, message, details)
-    # Release 0.6 names an unknown route only as `path`.
-    if code == "not_found" and ("route" in details or "path" in details):
+    # An unknown path says nothing about the key in it.
+    if code == "not_found" and "path" in details:
         return outdated(f"{message}; check the endpoint's path, or upgrade the server", details)
     if code == "invalid_request" and details.get("parameter") == "whole":
         return outdated("a mirror needs servers of release 0.12 or newer: upgrade them", details)
