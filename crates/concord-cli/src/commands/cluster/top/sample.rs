@@ -57,8 +57,6 @@ pub(super) struct Member {
     pub(super) node_id: u64,
     pub(super) address: String,
     pub(super) voter: bool,
-    /// Earlier releases do not send it.
-    #[serde(default)]
     pub(super) replica: bool,
     pub(super) lag_entries: Option<u64>,
     pub(super) silent_ms: Option<u64>,
