@@ -208,7 +208,7 @@ impl Calls {
     }
 
     /// Returns how often another cluster has begun to answer at the endpoints. Revisions are comparable only while
-    /// this number stays the same. Servers of release 0.3.0 do not name their cluster.
+    /// this number stays the same.
     pub fn cluster_changes(&self) -> u64 {
         self.shared.observed.changes()
     }

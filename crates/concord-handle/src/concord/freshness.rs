@@ -19,7 +19,7 @@ impl Concord {
     ///
     /// # Errors
     ///
-    /// `unauthorized`. A remote handle also has the errors of its connection, and `unsupported` from a server before 0.10.0.
+    /// `unauthorized`. A remote handle also has the errors of its connection.
     pub async fn staleness(&self) -> Result<Duration, Error> {
         call::staleness(self).await
     }

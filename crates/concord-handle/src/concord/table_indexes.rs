@@ -99,7 +99,7 @@ impl Concord {
             {
                 Err(error) if error.kind() == ErrorKind::NotFound => return Err(error),
                 Err(error) if self.is_passing(&error) => return Ok(page),
-                // A caller that may not read the whole table cannot find out, and neither can that of an old server.
+                // A caller that may not read the whole table cannot find out.
                 Ok(_) | Err(_) => {}
             }
             let mut covered = covered.write();

@@ -20,7 +20,7 @@ use crate::limits::JOB_ID_BYTES_MAX;
 pub(super) use crate::queue_name::keys_of;
 use crate::txn::{StepResult, Transacted, Transaction, key};
 
-/// The version of the stored states and schedules. Workers of release 0.6 kill a job of any other one.
+/// The version of the stored states and schedules. During a deploy, workers of the last release read them too.
 pub(super) const FORMAT: u32 = 1;
 
 /// The due time of work that needs no clock.

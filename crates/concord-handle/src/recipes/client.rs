@@ -121,7 +121,7 @@ impl ClientKey {
             Ok(Some((_, true))) => return Err(self.refuse_release().await),
             // No key has this token. The write is still sent, because a retry gets the reply to its first attempt from it.
             Ok(None) => Revision::EMPTY,
-            // This node is a guest of a program with an earlier release.
+            // This node is a guest of a program with release 0.11.0.
             Err(error) if error.kind() == ErrorKind::Unsupported => return Ok(None),
             Err(error) => return Err(error),
         };

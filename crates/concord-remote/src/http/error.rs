@@ -26,15 +26,15 @@ impl ClientError {
         self.leaves_open() && self.code() != "overloaded"
     }
 
-    /// Returns the error for a node that does not have the route of calls.
+    /// Returns the error for a node that does not have the route of calls, as with a wrong path in its endpoint.
     pub(super) fn outdated(endpoint: &str) -> Self {
         Self::Refused {
             endpoint: endpoint.to_owned(),
             status: 404,
             code: "unsupported".to_owned(),
             message: format!(
-                "{endpoint} does not know /api/v1/calls, which this client needs: upgrade the servers to release \
-                 0.8.0 or later first, and check the path of the endpoint"
+                "{endpoint} does not know /api/v1/calls, which this client needs: check the path of the endpoint, or \
+                 upgrade the servers"
             ),
             details: serde_json::json!({ "outdated": true }),
         }

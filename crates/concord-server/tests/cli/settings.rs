@@ -1,4 +1,4 @@
-//! `cluster settings set` beside other changes, and against a server without `PATCH`.
+//! `cluster settings set` beside other changes, and through a proxy without `PATCH`.
 
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -82,12 +82,12 @@ async fn a_change_of_one_setting_does_not_undo_a_concurrent_change_of_another() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_or_a_proxy_without_patch_gets_all_settings() {
+async fn a_proxy_without_patch_gets_all_settings() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
     let error = json!({ "code": "unsupported", "message": "method PATCH is not supported for this path" });
-    let old = json!({ "success": false, "error": error }).to_string();
-    for (revisions, body) in [(7, old), (8, "<html>Not Allowed</html>".to_owned())] {
+    let refusal = json!({ "success": false, "error": error }).to_string();
+    for (revisions, body) in [(7, refusal), (8, "<html>Not Allowed</html>".to_owned())] {
         let length = body.len();
         let answer = format!("HTTP/1.1 405 \r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}");
         let way = proxy(node, move |request| {

@@ -71,7 +71,7 @@ async def record_of(call: Call) -> Fields | None:
     try:
         return await call.run()
     except NotFound as error:
-        # An older server answers an unknown route with the same code.
+        # Another program at the endpoint can answer with the same code.
         if "key" not in error.details:
             raise
         return None

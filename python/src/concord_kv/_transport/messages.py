@@ -106,7 +106,7 @@ class Response:
         return revision
 
     def age(self) -> float | None:
-        """Returns how many seconds the data of an eventual read can be behind. Release 0.9 does not say that."""
+        """Returns how many seconds the data of an eventual read can be behind, or `None` for another read."""
         age_ms = self._number(b"x-concord-staleness-ms")
         return None if age_ms is None else age_ms / 1000
 

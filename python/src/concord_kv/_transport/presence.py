@@ -62,7 +62,7 @@ class Presence:
 
 
 def running_server(directory: str) -> dict[str, Any] | None:
-    """Returns what the server says about itself. One of release 0.7.0 says nothing."""
+    """Returns what the server says about itself. On a full disk, it may say nothing."""
     with contextlib.suppress(OSError, ValueError), open(os.path.join(directory, _SERVER), "rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

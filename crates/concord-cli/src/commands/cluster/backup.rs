@@ -450,7 +450,7 @@ fn encryption(key_id: Option<&str>) -> String {
     key_id.map_or_else(|| "plain".to_owned(), |id| format!("encrypted with the key {id}"))
 }
 
-/// Does the same for the description of a node. Release 0.5 does not report it.
+/// Does the same for the description of a node. A missing field does not mean that the backup is plain.
 fn encryption_in(backup: &Value) -> Option<String> {
     Some(encryption(backup.get("key_id")?.as_str()))
 }

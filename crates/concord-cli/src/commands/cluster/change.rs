@@ -143,7 +143,7 @@ async fn set_settings(client: &Client, args: &SettingsArgs) -> Result<Answer, Cl
     let key = args.idempotency.idempotency_key.as_ref();
     let change = Request::patch(SETTINGS).json(&changed(Map::new(), args));
     match client.send(&change.idempotent(key)).await {
-        // A server before 0.10.0 can only replace all settings.
+        // A proxy may not allow PATCH, so all settings are replaced.
         Err(ClientError::Refused { status, .. } | ClientError::Garbled { status, .. })
             if status == METHOD_NOT_ALLOWED =>
         {

@@ -41,7 +41,7 @@ pub(crate) async fn history(
         },
         found => (found?, None),
     };
-    // They only label versions, and an older server has no list of them.
+    // They only label versions, so the history is also shown if the rights or the rate of a token refuse this read.
     let restores = db.restores().await.map(|found| found.data).unwrap_or_default();
     if out.is_json() {
         return out.body(&HistoryAnswer::with_restores(&found, &restores));

@@ -1,4 +1,4 @@
-//! Tests of job format 1 against release 0.6.0, which shares queues with later releases during a deploy.
+//! Tests of job format 1 against release 0.6.0, which introduced it. Two releases share their queues during a deploy.
 
 use concord_core::ValueFormat;
 use concord_value::ToDoc as _;
@@ -89,7 +89,7 @@ async fn what_release_0_6_has_stored_is_found_by_id_and_runs() {
 }
 
 #[tokio::test]
-async fn release_0_6_can_read_what_this_one_stores() {
+async fn states_and_schedules_are_stored_in_format_1() {
     let db = open().await;
     let queue = db.queue::<u32>("q");
     let mut written = db.watch().prefix("@queue:q#").await.unwrap();

@@ -30,7 +30,7 @@ const LEAVE_PAUSE: Duration = Duration::from_millis(15);
 const FILL_TIMEOUT: Duration = Duration::from_mins(10);
 const FILL_PAUSE: Duration = Duration::from_millis(25);
 const HOLD: &[u8] = b"GET /stay HTTP/1.1\r\nhost: concord\r\n\r\n";
-/// Without the header, a server of an earlier release would expect this client to get a lease.
+/// Without the header, the server could expect this client to get a lease.
 const KEEP: &[u8] = b"POST /stay HTTP/1.0\r\nx-concord-holds-lock: 1\r\n\r\n";
 /// How long a backup waits for a server that starts or ends, and the pause between two attempts.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
