@@ -340,7 +340,7 @@ class Concord(BaseConcord):
             per: That time.
             burst: The most permits that it holds. The default is `rate`.
             stagger: Whether each denial gets a `retry_after` of its own, one permit later than the last. Jobs that wait
-                for that long do not all wake together. It needs servers of release 0.8.
+                for that long do not all wake together.
         """
         return RateLimiter(limiters.Limiter(self._client, name, rate, per, burst, stagger))
 
