@@ -90,7 +90,6 @@ pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<
         address: String,
         leader: bool,
         voter: bool,
-        #[serde(default)]
         replica: bool,
     }
     let Members { members } = session.client.send(&Request::get(MEMBERS)).await?.data()?;
