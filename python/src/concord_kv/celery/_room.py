@@ -68,7 +68,7 @@ class Room:
             if not self._refused_until:
                 log.warning(
                     "the token may not read the size of the store, so tasks and results can fill it, and tasks then "
-                    "fail: upgrade the server, and allow `read` for `@celery:*`"
+                    "fail: allow `read` for `@celery:*`"
                 )
             answer, self._refused_until = {"limit_bytes": None}, steady_clock() + _REFUSED_SECONDS
         size = Size(answer["data_bytes"], answer["limit_bytes"]) if answer["limit_bytes"] else None
