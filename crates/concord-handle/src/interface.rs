@@ -52,8 +52,8 @@ pub mod directory {
     };
 
     pub use crate::concord::shared::{
-        GuestUpload, Intent, Opened, StartServer, ask_server_to_stay, check_server, forget_cluster,
-        note_restore, stands_in, survey,
+        GuestUpload, Opened, StartServer, ask_server_to_stay, check_server, forget_cluster, note_restore,
+        stands_in, survey,
     };
     pub use crate::os::for_interfaces::*;
 }

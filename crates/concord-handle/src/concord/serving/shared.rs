@@ -16,7 +16,6 @@ mod connection;
 mod directory;
 mod discovery;
 mod follow;
-mod intent;
 mod owner;
 mod second;
 mod stamps;
@@ -41,7 +40,6 @@ pub use self::client::{StartServer, ask_server_to_stay};
 pub use self::command::{Opened, check_server, forget_cluster, note_restore, stands_in, survey};
 use self::directory::Directory;
 use self::discovery::{Discovery, Found};
-pub use self::intent::Intent;
 use self::stamps::Cache;
 pub(in crate::concord) use self::stamps::Issuer;
 pub use self::upload::GuestUpload;
@@ -123,14 +121,9 @@ impl GuestHandle {
 
 /// # A shared data directory
 impl Concord {
-    /// Opens a directory for a command that writes. It is a guest if a process runs, and otherwise runs the node until
-    /// a program wants the directory. It creates no store, upgrades none, and never runs the member of a cluster.
-    #[doc(hidden)]
-    pub async fn open_for_command(config: Config) -> Result<Self, OpenError> {
-        Ok(Self::open_as(config, Opener::Command).await?.db)
-    }
-
-    /// Does the same for any command. One that only reads changes no file.
+    /// Opens a directory for a command. It is a guest if a process runs. Otherwise a command that writes runs the node
+    /// until a program wants the directory. It creates no store, upgrades none, and never runs the member of a cluster.
+    /// A command that only reads changes no file.
     #[doc(hidden)]
     pub async fn open_as(config: Config, opener: Opener) -> Result<Opened, OpenError> {
         open_as(config.shared(), opener, None).await

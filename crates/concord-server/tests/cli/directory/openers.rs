@@ -185,7 +185,8 @@ impl Scene {
                 is_served && Server::running(&self.dir).ask_visibly(&line, "revision").is_u64()
             }
             Some(Open::Process(_)) => {
-                let guest = Concord::open_for_command(config(&self.dir)).await.unwrap();
+                let opened = Concord::open_as(config(&self.dir), directory::Opener::Command).await;
+                let guest = opened.unwrap().db;
                 guest.put("Start", 1).await.is_ok() && guest.shutdown().await.is_ok()
             }
             Some(Open::Handle(db)) => db.put(format!("{opener:?}"), 1).await.is_ok(),

@@ -33,6 +33,10 @@ pub(super) async fn open(path: &Path) -> Concord {
     Concord::open(config(path)).await.unwrap()
 }
 
+async fn open_command(config: Config) -> Result<Concord, OpenError> {
+    Ok(Concord::open_as(config, Opener::Command).await?.db)
+}
+
 pub(super) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     let mut ticks = tokio::time::interval(Duration::from_millis(10));
     let polling = async {
@@ -210,9 +214,7 @@ async fn a_guest_that_cannot_run_the_node_leaves_the_lock_alone_and_says_why() {
         !error.may_have_written() && error.message().contains("settings for peers")
     })
     .await;
-    let refused = Concord::open_for_command(Config::at(dir.path()))
-        .await
-        .unwrap_err();
+    let refused = open_command(Config::at(dir.path())).await.unwrap_err();
     assert!(refused.to_string().contains("a command never runs"), "{refused}");
     let owner = Concord::open(member).await.unwrap();
     assert_eq!((owner.node_id(), number(&guest, "n").await), (node_id, 1));
@@ -237,13 +239,13 @@ async fn a_command_creates_no_store_and_gives_the_directory_to_a_program() {
     failing.allow_new_cluster = Some(false);
     Concord::open(failing).await.unwrap_err();
     for path in [dir.path(), &missing, unfinished.path()] {
-        let refused = Concord::open_for_command(config(path)).await.unwrap_err();
+        let refused = open_command(config(path)).await.unwrap_err();
         assert!(refused.to_string().contains("has no store"), "{refused}");
     }
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     open(dir.path()).await.shutdown().await.unwrap();
 
-    let command = Concord::open_for_command(config(dir.path())).await.unwrap();
+    let command = open_command(config(dir.path())).await.unwrap();
     let mut watcher = command.watch().await.unwrap();
     let program = open(dir.path()).await;
     until(async || !program.is_guest()).await;

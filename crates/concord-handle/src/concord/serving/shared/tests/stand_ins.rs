@@ -6,7 +6,7 @@ use concord_node::directory::ProgramState;
 use super::*;
 
 const MIB: u64 = 1 << 20;
-const READ: Intent = Intent::Read { accepts_old: false };
+const READ: Opener = Opener::Read { accepts_old: false };
 
 fn limit(db: &Concord) -> Option<u64> {
     db.statistics().unwrap().size.limit_bytes
@@ -61,7 +61,7 @@ async fn a_guest_keeps_the_capacity_and_the_audit_log_and_a_start_changes_them()
         .unwrap();
     until(async || limit(&program) > capacity).await;
     program.shutdown().await.unwrap();
-    let command = Concord::open_for_command(config(dir.path())).await.unwrap();
+    let command = open_command(config(dir.path())).await.unwrap();
     command.put("unaudited", 1).await.unwrap();
     command.shutdown().await.unwrap();
     assert!(!audit_log(dir.path()).contains("unaudited"));
@@ -110,16 +110,16 @@ async fn a_damaged_or_newer_record_leaves_a_command_reading_and_stops_no_program
         let program = open(dir.path()).await;
         program.put("k", 1).await.unwrap();
         program.shutdown().await.unwrap();
-        Concord::open_for_command(config(dir.path()))
+        open_command(config(dir.path()))
             .await
             .unwrap()
             .shutdown()
             .await
             .unwrap();
         fs::write(dir.path().join("program.json"), record).unwrap();
-        let refused = Concord::open_for_command(config(dir.path())).await.unwrap_err();
+        let refused = open_command(config(dir.path())).await.unwrap_err();
         assert!(refused.to_string().contains(named), "{refused}");
-        let reader = Concord::open_for(config(dir.path()), READ).await.unwrap();
+        let reader = Concord::open_as(config(dir.path()), READ).await.unwrap();
         assert_eq!(
             (number(&reader.db, "k").await, reader.program),
             (1, ProgramState::Unknown)
@@ -139,7 +139,7 @@ async fn the_folders_decide_in_the_directory_of_an_earlier_release() {
     let forget = || fs::remove_file(dir.path().join("program.json")).unwrap();
     open(dir.path()).await.shutdown().await.unwrap();
     forget();
-    let command = Concord::open_for_command(config(dir.path())).await.unwrap();
+    let command = open_command(config(dir.path())).await.unwrap();
     command.put("k", 1).await.unwrap();
     command.shutdown().await.unwrap();
     let mut archiving = config(dir.path());
@@ -150,7 +150,7 @@ async fn the_folders_decide_in_the_directory_of_an_earlier_release() {
         program.put("k", 2).await.unwrap();
         program.shutdown().await.unwrap();
         forget();
-        let refused = Concord::open_for_command(config(dir.path())).await.unwrap_err();
+        let refused = open_command(config(dir.path())).await.unwrap_err();
         assert!(refused.to_string().contains(named), "{refused}");
     }
 }
@@ -167,16 +167,16 @@ async fn a_reader_that_follows_is_never_stale_and_invents_no_revision() {
         .revision;
     program.shutdown().await.unwrap();
     pass(Duration::from_millis(2_500)).await;
-    let once = Concord::open_for(config(dir.path()), READ).await.unwrap().db;
+    let once = Concord::open_as(config(dir.path()), READ).await.unwrap().db;
     assert!(!once.exists("brief").await.unwrap().data);
-    let follower = Concord::open_for(config(dir.path()), Intent::Follow)
+    let follower = Concord::open_as(config(dir.path()), Opener::Follow)
         .await
         .unwrap()
         .db;
     let mut watcher = follower.watch().await.unwrap();
     assert!(follower.exists("brief").await.unwrap().revision <= stored.next());
     for count in 1..=2 {
-        let command = Concord::open_for_command(config(dir.path())).await.unwrap();
+        let command = open_command(config(dir.path())).await.unwrap();
         command.increment("n", 1).await.unwrap();
         command.shutdown().await.unwrap();
         assert_eq!(number(&follower, "n").await, count);
@@ -299,7 +299,7 @@ async fn a_node_answers_another_view_and_stops_if_that_has_taken_over() {
         for refused in [
             Concord::open(Config::at(dir.path())).await.unwrap_err(),
             Concord::open(config(dir.path())).await.unwrap_err(),
-            Concord::open_for(config(dir.path()), READ).await.unwrap_err(),
+            Concord::open_as(config(dir.path()), READ).await.unwrap_err(),
         ] {
             assert_eq!(refused.kind(), OpenErrorKind::InUse);
             assert!(
