@@ -50,8 +50,6 @@ pub(crate) use extract::{
 };
 #[doc(hidden)]
 pub use sorter::Sorter;
-#[doc(hidden)]
-pub use status::WholeStatus;
 pub(crate) use status::too_large;
 pub use status::{IndexProgress, IndexStatus};
 pub(crate) use tuple::Entries;

@@ -5,7 +5,6 @@ use concord_core::ids::Revision;
 pub use concord_core::ids::{LogIndex, NodeId, Term, Timestamp};
 pub use concord_core::settings::{Compaction, Settings};
 pub use concord_core::view::{PackedUsage, Statistics, StoreSize, Usage};
-use concord_core::wire::{DecodeError, Input, Wire};
 #[cfg(feature = "embedded")]
 pub use concord_node::Readiness;
 #[cfg(feature = "embedded")]
@@ -78,28 +77,7 @@ pub struct SurvivingNode {
 concord_core::wire_structs! {
     Member { node_id, address, zone, leader, voter, standby, replica, answers }
     SurvivingNode { node_id, address, voter, last_term, last_index, revision }
-}
-
-/// The released encoding has no warnings. A later call sends them beside it.
-impl Wire for ClusterRecovery {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.done.write(out);
-        self.survivor.write(out);
-        self.nodes.write(out);
-        self.missing_voters.write(out);
-        self.lost_entries.write(out);
-    }
-
-    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            done: Wire::read(input)?,
-            survivor: Wire::read(input)?,
-            nodes: Wire::read(input)?,
-            missing_voters: Wire::read(input)?,
-            lost_entries: Wire::read(input)?,
-            warnings: Vec::new(),
-        })
-    }
+    ClusterRecovery { warnings, done, survivor, nodes, missing_voters, lost_entries }
 }
 
 #[cfg(feature = "embedded")]

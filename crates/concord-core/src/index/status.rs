@@ -3,15 +3,13 @@
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::ops::Bound;
 
 use bytes::Bytes;
 
 use super::extract::{IRREGULAR, PARTLY_KNOWN};
-use super::{Extractor, Fill, Index, IndexDefinition};
+use super::{Fill, Index, IndexDefinition};
 use crate::error::{Error, ErrorKind};
-use crate::expr::{Expr, Expression};
 use crate::ids::Revision;
 use crate::key::Key;
 use crate::limits::INDEX_ENTRIES_PER_RECORD_MAX;
@@ -138,33 +136,4 @@ impl IndexStatus {
 /// Says what is wrong with a record that an index cannot cover.
 pub(crate) fn too_large() -> String {
     format!("has more than {INDEX_ENTRIES_PER_RECORD_MAX} values, or is too large to be searched for them")
-}
-
-impl IndexDefinition {
-    /// Returns the definition for clients of release 0.4.0. They know no fields, so they get the text of these as a
-    /// constant.
-    pub(crate) fn without_fields(&self) -> Self {
-        let mut definition = self.clone();
-        if definition.has_fields() {
-            let text = Expression::new(Expr::string(definition.extractor_text()));
-            definition.extractor = text.map_or(Extractor::Path(Vec::new()), Extractor::Expression);
-            definition.fields.clear();
-        }
-        definition
-    }
-}
-
-/// A status that travels with all of its parts.
-#[doc(hidden)]
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct WholeStatus {
-    /// The status.
-    pub status: IndexStatus,
-}
-
-impl From<IndexStatus> for WholeStatus {
-    fn from(status: IndexStatus) -> Self {
-        Self { status }
-    }
 }

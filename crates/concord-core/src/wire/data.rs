@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{DecodeError, Input, Wire};
 use crate::expr::Literal;
 use crate::ids::{LeaseId, LogIndex, Millis, NodeId, Revision, Timestamp};
-use crate::index::{IndexDefinition, IndexName, IndexProgress, IndexStatus, WholeStatus};
+use crate::index::{IndexDefinition, IndexName, IndexProgress, IndexStatus};
 use crate::key::{Key, KeyRange};
 use crate::namespace::SharedQuota;
 use crate::options::{CompressionMode, ReadConsistency};
@@ -51,6 +51,7 @@ wire_structs! {
     Compaction { keep_ms, keep_revisions, keep_bytes }
     StoreSize { data_bytes, index_bytes, history_bytes, limit_bytes, limited_by }
     SharedQuota { max_leases, max_watches_per_node }
+    IndexStatus { definition, progress, entries, lacks_room, has_large_record, incomplete_records, duplicate_of }
 }
 
 wire_enums! {
@@ -164,44 +165,5 @@ impl Wire for IndexRules {
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         Self::decode(&Bytes::read(input)?)
-    }
-}
-
-/// The form that clients of release 0.4.0 read.
-impl Wire for IndexStatus {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.definition.without_fields().write(out);
-        self.progress.write(out);
-        (self.entries, self.lacks_room).write(out);
-    }
-
-    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            definition: Wire::read(input)?,
-            progress: Wire::read(input)?,
-            entries: Wire::read(input)?,
-            lacks_room: Wire::read(input)?,
-            has_large_record: false,
-            duplicate_of: None,
-            incomplete_records: 0,
-        })
-    }
-}
-
-impl Wire for WholeStatus {
-    fn write(&self, out: &mut Vec<u8>) {
-        let status = &self.status;
-        status.definition.write(out);
-        status.progress.write(out);
-        (status.entries, status.lacks_room).write(out);
-        (status.has_large_record, status.incomplete_records).write(out);
-        status.duplicate_of.write(out);
-    }
-
-    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        let mut status = IndexStatus::read(input)?;
-        (status.has_large_record, status.incomplete_records) = Wire::read(input)?;
-        status.duplicate_of = Wire::read(input)?;
-        Ok(status.into())
     }
 }

@@ -4,20 +4,21 @@
 //! node does for it. A number is never used again, and a row never changes after a release: other arguments, or another
 //! field in an answer, need a new row.
 //!
-//! Numbers 0 and 1 are [`WRITE`] and [`WATCH`]. A new write command needs no row.
+//! Numbers 0 and 1 are [`WRITE`] and [`WATCH`]. A new write command needs no row. Calls 11 and 70 were removed.
 //! Each row has its bytes in `call/released.txt`.
 
 mod table;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use concord_auth::policy::RoleInfo;
 use concord_auth::{Permission, Permissions, TokenId};
 use concord_core::ids::{LeaseId, LogIndex, NodeId, Revision, Timestamp};
-use concord_core::index::{IndexName, IndexStatus, WholeStatus};
+use concord_core::index::{IndexDefinition, IndexName, IndexProgress, IndexStatus};
 use concord_core::key::{Key, KeyRange};
 use concord_core::namespace::SharedQuota;
 use concord_core::options::ReadPlan;
@@ -59,6 +60,9 @@ pub(super) const REPORT: u64 = 120;
 /// The number of a `get` that asks for a stamp: its plan, its key and its needs. It is no row, because no port answers it.
 #[cfg(feature = "embedded")]
 pub(super) const STAMPED_GET: u64 = 121;
+
+/// The answer of call 12: the definition and the progress of an index, its number of entries, and whether it lacks room.
+pub(super) type BriefStatus = ((Arc<IndexDefinition>, IndexProgress), (usize, bool));
 
 /// What a call does, which decides whether a remote handle may send it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,9 +140,7 @@ calls! { local:
     10 Reads explain[plan](steps: Vec<Step>) -> Answer<Explanation>
         = later!(local.explain(plan, &steps));
     #[cfg_attr(not(test), expect(dead_code, reason = "only earlier clients send it"))]
-    11 Reads indexes[plan]() -> Answer<Vec<IndexStatus>>
-        = local.indexes(plan);
-    12 Reads index[plan](name: IndexName) -> Answer<IndexStatus>
+    12 Reads index[plan](name: IndexName) -> Answer<BriefStatus>
         = local.index(plan, name);
     13 Reads lookup[plan](request: IndexRequest, cursor: Option<IndexCursor>, keys_only: bool) -> LookupPage
         = local.lookup(plan, request, cursor, keys_only);
@@ -192,8 +194,8 @@ calls! { local:
     37 Keyed create_token(request: TokenRequest) -> IssuedToken
         = later!(local.create_token(request));
 
-    40 Reads whole_indexes[plan](name: Option<IndexName>) -> Answer<Vec<WholeStatus>>
-        = local.whole_indexes(plan, name);
+    40 Reads indexes[plan](name: Option<IndexName>) -> Answer<Vec<IndexStatus>>
+        = local.indexes(plan, name);
     41 Reads index_mixes_numbers[plan](name: IndexName, keys: KeyRange) -> bool
         = later!(local.index_mixes_numbers(plan, name, keys));
 
@@ -232,13 +234,10 @@ calls! { local:
         = Operation::ready(local.status().map(Member::all_of));
     69 Change set_voters(count: Option<u64>) -> ()
         = later!(local.set_voters(count.map(|count| u8::try_from(count).unwrap_or(u8::MAX))));
-    #[cfg_attr(not(test), expect(dead_code, reason = "only earlier clients send it"))]
-    70 Change recover_cluster(is_confirmed: bool) -> ClusterRecovery
-        = later!(async { Ok(ClusterRecovery::of(local.recover_cluster(is_confirmed).await?, is_confirmed)) });
-    79 Change recover_cluster_from(is_confirmed: bool, survivor: Option<NodeId>) -> (Vec<String>, ClusterRecovery)
+    79 Change recover_cluster_from(is_confirmed: bool, survivor: Option<NodeId>) -> ClusterRecovery
         = later!(async {
             let plan = local.recover_cluster_from(is_confirmed, survivor).await?;
-            Ok((plan.warnings.clone(), ClusterRecovery::of(plan, is_confirmed)))
+            Ok(ClusterRecovery::of(plan, is_confirmed))
         });
 
     80 Reads revision_at[plan](when: When) -> Revision

@@ -26,7 +26,7 @@ use super::text_times::TimeFields;
 use super::write::{Write, WriteKind};
 use super::{Concord, IndexValue, by_backend, call};
 use crate::answer::Answer;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::limits;
 use concord_core::options::ReadPlan;
 
@@ -277,12 +277,7 @@ impl<'a> IntoFuture for ListIndexes<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        call::whole_indexes(self.concord, self.plan, None).and_then(|found| {
-            Operation::ready(found.map(|all| {
-                let each = all.data.into_iter().map(|whole| whole.status);
-                Answer::new(each.collect(), all.revision, all.now)
-            }))
-        })
+        call::indexes(self.concord, self.plan, None)
     }
 }
 
@@ -305,17 +300,18 @@ impl<'a> IntoFuture for GetIndex<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let (concord, plan) = (self.concord, self.plan);
-        call::checked(self.name, |name| {
-            call::whole_indexes(concord, plan, Some(name.clone())).and_then(move |found| match found {
-                Ok(mut one) => match one.data.pop() {
-                    Some(whole) => Operation::ready(Ok(Answer::new(whole.status, one.revision, one.now))),
-                    None => call::index(concord, plan, name),
-                },
-                Err(error) => Operation::ready(Err(error)),
-            })
-        })
+        let found = call::checked(self.name, |name| {
+            call::indexes(self.concord, self.plan, Some(name))
+        });
+        found.and_then(|found| Operation::ready(found.and_then(only_status)))
     }
+}
+
+/// Returns the status in the answer for one name. A missing index is an error of the call, and no empty list.
+fn only_status(mut found: Answer<Vec<IndexStatus>>) -> Result<Answer<IndexStatus>, Error> {
+    let none = || Error::new(ErrorKind::Unsupported, "the server has returned no index");
+    let status = found.data.pop().ok_or_else(none)?;
+    Ok(Answer::new(status, found.revision, found.now))
 }
 
 /// A lookup, which returns its first page when awaited, or becomes a stream: see [`Concord::lookup`].

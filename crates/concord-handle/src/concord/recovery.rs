@@ -122,11 +122,7 @@ impl<'a> IntoFuture for RecoverCluster<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Operation::waiting(async move {
-            let (warnings, recovery) =
-                call::recover_cluster_from(self.concord, self.is_confirmed, self.survivor).await?;
-            Ok(ClusterRecovery { warnings, ..recovery })
-        })
+        call::recover_cluster_from(self.concord, self.is_confirmed, self.survivor)
     }
 }
 

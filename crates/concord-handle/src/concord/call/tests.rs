@@ -5,10 +5,8 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
-use std::sync::Arc;
 
 use concord_auth::policy::Because;
-use concord_core::index::IndexProgress;
 use concord_core::options::{CompressionMode, ReadConsistency};
 use concord_core::request::Request;
 use concord_core::undo::{Action, Counts, Skip};
@@ -21,9 +19,10 @@ use concord_remote::{Attempt, Calls, Delivery, Link};
 use futures::stream::{self, BoxStream, StreamExt as _};
 
 use super::*;
-use crate::concord::Backend;
+use crate::Config;
 use crate::concord::tenants::TenantUsage;
 use crate::concord::watcher::WatchRequest;
+use crate::concord::{Backend, answer_call};
 use crate::error::ErrorKind;
 
 const RELEASED: &str = include_str!("released.txt");
@@ -140,6 +139,16 @@ fn every_call_has_committed_bytes() {
             "add call {number} to call/released.txt"
         );
     }
+}
+
+#[tokio::test]
+async fn removed_calls_are_unsupported_and_their_numbers_stay_free() {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    for call in [Bytes::from_static(&[11, 0, 0, 0]), Bytes::from_static(&[70, 0])] {
+        let refused = answer_call(db.node().unwrap().clone(), call).await.unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::Unsupported, "{refused}");
+    }
+    db.shutdown().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,11 +15,7 @@ use crate::requests::authorizer::Caller;
 
 impl LocalNode {
     /// Returns how a cluster without a quorum is recovered. If `is_confirmed`, recovers it, and waits until this node is ready.
-    pub async fn recover_cluster(&self, is_confirmed: bool) -> Result<RecoveryPlan, Error> {
-        self.recover_cluster_from(is_confirmed, None).await
-    }
-
-    /// Does the same, but recovers only from the log of `survivor`, if that is set.
+    /// With a `survivor`, it recovers only from the log of that node.
     #[doc(hidden)]
     pub async fn recover_cluster_from(
         &self,

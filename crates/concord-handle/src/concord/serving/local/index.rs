@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use concord_auth::Read;
-use concord_core::index::{IndexName, IndexStatus, WholeStatus};
+use concord_core::index::{IndexName, IndexStatus};
 use concord_core::options::ReadPlan;
 use concord_core::view::{IndexPage, IndexRequest, ViewError};
 use concord_node::not_found::Named;
@@ -11,42 +11,40 @@ use concord_node::service::AuthorizedView;
 use concord_query::IndexCursor;
 
 use super::{Local, Reading};
+use crate::concord::call::BriefStatus;
 use crate::concord::{LookupPage, Operation};
 use crate::error::Error;
 use crate::limits;
 
 impl Local {
-    pub(in crate::concord) fn indexes(&self, plan: ReadPlan) -> Reading<'_, Vec<IndexStatus>> {
-        self.read(
-            (),
-            |()| Read::ListIndexes,
-            plan,
-            |(), seen| Ok(statuses(seen).collect()),
-        )
-    }
-
-    pub(in crate::concord) fn index(&self, plan: ReadPlan, name: IndexName) -> Reading<'_, IndexStatus> {
+    pub(in crate::concord) fn index(&self, plan: ReadPlan, name: IndexName) -> Reading<'_, BriefStatus> {
         self.read(
             name,
             |_| Read::ListIndexes,
             plan,
-            |name, seen| status(seen, &name),
+            |name, seen| {
+                let found = status(seen, &name)?;
+                Ok((
+                    (found.definition, found.progress),
+                    (found.entries, found.lacks_room),
+                ))
+            },
         )
     }
 
     /// Returns one index, or all.
-    pub(in crate::concord) fn whole_indexes(
+    pub(in crate::concord) fn indexes(
         &self,
         plan: ReadPlan,
         name: Option<IndexName>,
-    ) -> Reading<'_, Vec<WholeStatus>> {
+    ) -> Reading<'_, Vec<IndexStatus>> {
         self.read(
             name,
             |_| Read::ListIndexes,
             plan,
             |name, seen| match name {
-                Some(name) => Ok(vec![status(seen, &name)?.into()]),
-                None => Ok(statuses(seen).map(WholeStatus::from).collect()),
+                Some(name) => Ok(vec![status(seen, &name)?]),
+                None => Ok(statuses(seen).collect()),
             },
         )
     }

@@ -31,7 +31,7 @@ pub struct Answered {
 ///
 /// # Errors
 ///
-/// Those of the operation; `invalid_request` for a malformed call, and `unsupported` for one of a later release.
+/// Those of the operation; `invalid_request` for a malformed call, and `unsupported` for one that this release lacks.
 pub async fn answer_call(node: LocalNode, call: Bytes) -> Result<Answered, Error> {
     let mut input = Input::new(&call, CALL_ITEMS_MAX);
     let number = u64::read(&mut input).map_err(malformed)?;
@@ -49,8 +49,9 @@ pub async fn answer_call(node: LocalNode, call: Bytes) -> Result<Answered, Error
             ))
         }
         (_, None) => {
-            let message =
-                format!("this server does not know call {number}: upgrade it to the release of the client");
+            let message = format!(
+                "this server does not know call {number}: upgrade the server or the client, whichever is older"
+            );
             return Err(Error::new(ErrorKind::Unsupported, message));
         }
     };
