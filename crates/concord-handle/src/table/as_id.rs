@@ -1,12 +1,11 @@
-//! What `get_many`, `add` and a mirror accept as an id, and `starting_with` as its leading parts.
+//! What a keyed table and its mirror accept as an id, and `starting_with` as its leading parts.
 //!
 //! Each trait has a parameter `M`, which the compiler infers. It keeps implementations apart that would otherwise
 //! overlap: the standard library could one day let `&str` borrow as a `String`. ADR 103 gives the reasons.
 
 use std::borrow::Borrow;
 
-pub(super) use self::sealed::{Borrowed, One};
-use self::sealed::{Sealed, Slice, Two};
+use self::sealed::{Borrowed, One, Sealed, Slice, Two};
 use super::id::{Id, hex, leading_part};
 
 /// An argument that names an id of the type `K`.

@@ -1,6 +1,5 @@
 //! Tables with typed ids. Each operation converts its id, and uses the table with text ids.
 
-use std::borrow::Borrow;
 use std::fmt;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
@@ -15,9 +14,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::any::{id_range, parse_id};
-use super::as_id::{Borrowed, One};
 use super::rows::{all_options, options};
-use super::{Id, IdPrefix, Row, Rows, Table, read_levels};
+use super::{AsId, Id, IdPrefix, Row, Rows, Table, read_levels};
 use crate::concord::{Delete, EnsureIndex, IndexValue, Lookup, Operation, Put, Query, Scan, Write};
 use crate::error::Error;
 
@@ -102,13 +100,13 @@ impl<K: Id, T> KeyedTable<K, T> {
     read_levels!(table.plan);
 
     /// Returns the key of a row.
-    pub fn key(&self, id: impl Borrow<K>) -> String {
-        self.table.key(id.borrow().to_key_text())
+    pub fn key<M>(&self, id: impl AsId<K, M>) -> String {
+        self.table.key(id.id_text())
     }
 
     /// Deletes a row: see [`Table::delete`].
-    pub fn delete(&self, id: impl Borrow<K>) -> Write<'_, Delete> {
-        self.table.delete(id.borrow().to_key_text())
+    pub fn delete<M>(&self, id: impl AsId<K, M>) -> Write<'_, Delete> {
+        self.table.delete(id.id_text())
     }
 
     /// Creates a missing index: see [`Table::ensure_index`].
@@ -119,8 +117,8 @@ impl<K: Id, T> KeyedTable<K, T> {
 
 impl<K: Id, T: DeserializeOwned> KeyedTable<K, T> {
     /// Reads a row: see [`Table::get`], also for the errors.
-    pub async fn get(&self, id: impl Borrow<K>) -> Result<Option<KeyedRow<K, T>>, Error> {
-        let id = id.borrow().to_key_text();
+    pub async fn get<M>(&self, id: impl AsId<K, M>) -> Result<Option<KeyedRow<K, T>>, Error> {
+        let id = id.id_text();
         self.typed(self.table.get(id).await?)
     }
 
@@ -157,13 +155,6 @@ impl<K: Id, T: DeserializeOwned> KeyedTable<K, T> {
     }
 }
 
-impl<A: Id, B: Id, T: DeserializeOwned> KeyedTable<(A, B), T> {
-    /// Reads the rows whose ids have this first part, in order. [`KeyedTable::starting_with`] also takes a `&str`.
-    pub fn under(&self, first: impl Borrow<A>) -> KeyedRows<'_, (A, B), T, Scan<'_>> {
-        self.starting_with::<One<Borrowed>>(first)
-    }
-}
-
 impl<K: Id, T: Serialize + DeserializeOwned> KeyedTable<K, T> {
     /// Creates a missing index, after a check against `T`: see [`Table::ensure_typed_index`].
     pub fn ensure_typed_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
@@ -171,25 +162,25 @@ impl<K: Id, T: Serialize + DeserializeOwned> KeyedTable<K, T> {
     }
 
     /// Stores a row, and replaces any stored one: see [`Table::put`].
-    pub fn put(&self, id: impl Borrow<K>, value: &T) -> Write<'_, Put> {
+    pub fn put<M>(&self, id: impl AsId<K, M>, value: &T) -> Write<'_, Put> {
         self.table
             .concord
-            .put(self.key(id), super::encode::Readable(value))
+            .put(self.key::<M>(id), super::encode::Readable(value))
             .of_row(value)
     }
 
     /// Stores a new row: see [`Table::insert`].
-    pub fn insert(&self, id: impl Borrow<K>, value: &T) -> Write<'_, Put> {
-        self.put(id, value).if_absent()
+    pub fn insert<M>(&self, id: impl AsId<K, M>, value: &T) -> Write<'_, Put> {
+        self.put::<M>(id, value).if_absent()
     }
 
     /// Changes a row atomically: see [`Table::update`], also for the errors.
-    pub async fn update(
+    pub async fn update<M>(
         &self,
-        id: impl Borrow<K>,
+        id: impl AsId<K, M>,
         change: impl FnMut(&mut T),
     ) -> Result<Option<KeyedRow<K, T>>, Error> {
-        let id = id.borrow().to_key_text();
+        let id = id.id_text();
         self.typed(self.table.update(id, change).await?)
     }
 }

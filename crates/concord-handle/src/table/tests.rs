@@ -268,14 +268,14 @@ async fn typed_ids_sort_by_value() {
     );
     assert!(
         pairs
-            .under("a".to_owned())
+            .starting_with("a")
             .await
             .unwrap()
             .iter()
             .map(|row| row.value)
             .eq([2, 10])
     );
-    let listed = db.transaction(async |tx| tx.list(&pairs).under("ab".to_owned()).await);
+    let listed = db.transaction(async |tx| tx.list(&pairs).starting_with("ab".to_owned()).await);
     assert_eq!(listed.await.unwrap(), [(("ab".to_owned(), -1), -1)]);
     plain.put(7, &job("", 0)).await.unwrap();
     assert_eq!(

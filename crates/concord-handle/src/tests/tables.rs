@@ -103,6 +103,23 @@ async fn concurrent_additions_all_count_and_keep_the_deadline() {
 }
 
 #[tokio::test]
+async fn each_method_of_a_keyed_table_takes_a_str_as_the_same_id() {
+    on_both(|db| async move {
+        let ages = db.table::<u8>("age:").keyed::<String>();
+        let name = "a #b".to_owned();
+        assert_eq!(ages.key("a #b"), ages.key(&name));
+        ages.insert("a #b", &1).await?;
+        ages.put("a #b", &2).await?;
+        ages.update("a #b", |age| *age += 1).await?;
+        assert_eq!(ages.get(&name).await?.unwrap().value, 3);
+        ages.delete(name).await?;
+        assert!(ages.get("a #b").await?.is_none());
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn triples_are_listed_under_one_and_two_leading_parts() {
     on_both(|db| async move {
         let files = db.table::<u8>("file:").keyed::<(String, u16, [u8; 16])>();

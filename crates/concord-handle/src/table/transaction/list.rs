@@ -1,6 +1,5 @@
 //! Lists in a transaction: the stored rows of a range, merged with the transaction's own writes.
 
-use std::borrow::Borrow;
 use std::fmt::Display;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
@@ -18,7 +17,6 @@ use crate::error::Error;
 use crate::limits::SCAN_PAGE_DEFAULT;
 use crate::range_set::RangeSet;
 use crate::table::any::id_range;
-use crate::table::as_id::{Borrowed, One};
 use crate::table::{AnyTable, Id, IdPrefix};
 
 impl Tx {
@@ -217,13 +215,6 @@ impl<K: Id, T> TxList<'_, K, T> {
     /// Returns only the ids with these leading parts: see [`KeyedTable::starting_with`](crate::KeyedTable::starting_with).
     pub fn starting_with<M>(self, leading: impl IdPrefix<K, M>) -> Self {
         self.with_text(leading.leading_text())
-    }
-}
-
-impl<A: Id, B: Id, T> TxList<'_, (A, B), T> {
-    /// Reads only the rows whose ids have this first part. [`TxList::starting_with`] also takes a `&str`.
-    pub fn under(self, first: impl Borrow<A>) -> Self {
-        self.starting_with::<One<Borrowed>>(first)
     }
 }
 
