@@ -131,11 +131,6 @@ impl<K: Conditional> Write<'_, K> {
         }
     }
 
-    /// The same as [`Write::if_true`], under the name that all builders share.
-    pub fn only_where(self, expression: &str) -> Self {
-        self.if_true(expression)
-    }
-
     /// Binds a name in the expression of [`Write::if_true`] to a value. The value is data, whatever it contains: see
     /// [`Query::bind`](crate::query::Query::bind).
     pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {

@@ -208,11 +208,6 @@ impl<'a> Query<'a> {
         self.with(Step::Filter(expression.to_owned()))
     }
 
-    /// The same as [`Query::filter`], under the name that all builders share.
-    pub fn only_where(self, expression: &str) -> Self {
-        self.filter(expression)
-    }
-
     /// Binds a name in the expressions of [`Query::filter`], [`Query::select`] and [`Query::order_by`] to a value,
     /// before or after them. Use it for every value from outside the program: the value is data, whatever it contains.
     /// It can use an index like a literal.

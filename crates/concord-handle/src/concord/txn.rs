@@ -319,11 +319,6 @@ macro_rules! questions {
             }
         }
 
-        /// The same as `holds`, under the name that all builders share.
-        pub fn only_where(self, expression: &str) -> When {
-            self.holds(expression)
-        }
-
         /// Compares the value. For a key that does not exist, every comparison of its value is false.
         pub fn value(self) -> ValueQuestion {
             ValueQuestion(self.into_keys())

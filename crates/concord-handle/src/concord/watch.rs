@@ -152,11 +152,6 @@ impl Watch<'_> {
         self
     }
 
-    /// The same as [`Watch::only_if`], under the name that all builders share.
-    pub fn only_where(self, expression: &str) -> Self {
-        self.only_if(expression)
-    }
-
     /// Binds a name in the expression of [`Watch::only_if`] to a value. The value is data, whatever it contains: see
     /// [`Query::bind`](crate::query::Query::bind).
     pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {

@@ -14,8 +14,8 @@ use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
 use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::value::Value;
+use futures::pin_mut;
 use futures::stream::TryStreamExt as _;
-use futures::{Stream, pin_mut};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -182,18 +182,6 @@ impl Registry {
             self.plan,
             Instance::all,
         ))
-    }
-
-    /// Does the same as [`Registry::watch`], but the stream must be pinned.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Registry::watch`].
-    pub fn observe(
-        &self,
-        service: impl Into<String>,
-    ) -> Result<impl Stream<Item = Result<Vec<Instance>, Error>> + Send + 'static, Error> {
-        self.watch(service)
     }
 
     /// Returns the services that have instances, in order, with the number of instances. The token of a tenant also

@@ -21,7 +21,7 @@ async fn a_name_that_the_caller_may_not_read_does_not_appear_free() {
     let web = acme.registry().register("acme#web", "1", "x").await.unwrap();
 
     let elections = other.election("acme#dep").observe().unwrap();
-    let services = other.registry().observe("acme#web").unwrap();
+    let mut services = other.registry().watch("acme#web").unwrap();
     for refused in [
         other.lock("acme#dep").holder().await.map(drop),
         other.lock("acme#dep").line().await.map(drop),
@@ -29,7 +29,7 @@ async fn a_name_that_the_caller_may_not_read_does_not_appear_free() {
         other.election("acme#dep").leader().await.map(drop),
         other.registry().instances("acme#web").await.map(drop),
         std::pin::pin!(elections).try_next().await.map(drop),
-        std::pin::pin!(services).try_next().await.map(drop),
+        services.try_next().await.map(drop),
     ] {
         let error = refused.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Forbidden, "{error}");

@@ -83,12 +83,12 @@ impl<'a, K, T> RowWatch<'a, K, T> {
     }
 
     /// Follows the rows for which this expression is true, as [`Table::query`] finds them. If a write makes it false,
-    /// the event has no value, like that of a deleted row. [`Watch::only_where`] reports nothing in that case.
+    /// the event has no value, like that of a deleted row. [`Watch::only_if`] reports nothing in that case.
     ///
     /// The handle evaluates the expression, so a remote handle receives all changes of the table.
     pub fn filter(mut self, expression: &str) -> Self {
         self.is_filtered = true;
-        self.with(|watch| watch.only_where(expression))
+        self.with(|watch| watch.only_if(expression))
     }
 
     /// See [`Watch::bind`].

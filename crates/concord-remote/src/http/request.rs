@@ -115,13 +115,6 @@ impl Request {
         self.timed()
     }
 
-    /// The former name of [`Request::idempotent`].
-    #[deprecated(note = "use `idempotent`")]
-    #[must_use]
-    pub fn once(self, name: Option<&HeaderValue>) -> Self {
-        self.idempotent(name)
-    }
-
     /// Whether the request has an idempotency key.
     pub fn is_named(&self) -> bool {
         self.name.is_some()

@@ -98,7 +98,7 @@ async fn a_parameter_of_a_query_is_a_value_and_uses_an_index() {
 
         let listed = db
             .query()
-            .only_where("value.n in some")
+            .filter("value.n in some")
             .bind("some", (-1, 3.0, 1e300, (), ""));
         let page = listed
             .order_by("value.n * sign")
@@ -133,10 +133,7 @@ async fn a_parameter_of_a_query_is_a_value_and_uses_an_index() {
 async fn conditions_and_watches_take_parameters() {
     let handles = start().await;
     for db in &handles {
-        let watch = db
-            .watch()
-            .bind("owner", QUOTED)
-            .only_where("value.owner == owner");
+        let watch = db.watch().bind("owner", QUOTED).only_if("value.owner == owner");
         let mut watcher = watch.await.unwrap();
         jobs(db).await;
         let batch = watcher.next().await.unwrap().unwrap();
@@ -159,7 +156,7 @@ async fn conditions_and_watches_take_parameters() {
             .if_true("value.owner == owner");
         assert_eq!(delete.await.unwrap_err().kind(), ErrorKind::ConditionFailed);
         db.put("job:2", "done")
-            .only_where("value.owner == owner")
+            .if_true("value.owner == owner")
             .bind("owner", QUOTED)
             .await
             .unwrap();

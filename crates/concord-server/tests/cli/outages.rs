@@ -64,7 +64,7 @@ async fn a_new_process_gets_services_and_settings_from_a_restarted_node_and_catc
     let settings = db.mirror::<u32>("app:").eventual().await.unwrap();
     assert_eq!(settings.get("pool").unwrap(), Some(8));
     assert!(matches!(settings.status(), Status::Stale(_)));
-    let mut lists = Box::pin(db.registry().eventual().observe("web").unwrap());
+    let mut lists = db.registry().eventual().watch("web").unwrap();
     assert_eq!(lists.try_next().await.unwrap().unwrap().len(), 1);
 
     let listed = run(node, &["registry", "list", "web", "--consistency", "eventual"]);

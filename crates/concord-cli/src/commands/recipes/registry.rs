@@ -4,8 +4,6 @@ mod check;
 mod listing;
 mod register;
 
-use std::pin::pin;
-
 use concord_http::json::InstancesBody;
 use concord_kv::recipes::Instance;
 use serde_json::json;
@@ -52,7 +50,7 @@ pub(crate) async fn run(
             out.table(&["SERVICE", "INSTANCES"], rows)
         }
         RegistryCommand::Watch { service, level, .. } => {
-            let mut states = pin!(db.registry().plan(level.plan(db)).observe(service)?);
+            let mut states = db.registry().plan(level.plan(db)).watch(service)?;
             let mut instances = output::next(&mut states).await?;
             // Only the first list decides which node answers.
             note_staleness(db, level.plan(db)).await;

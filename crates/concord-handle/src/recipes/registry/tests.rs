@@ -56,7 +56,7 @@ async fn an_instance_is_deregistered_although_that_was_cancelled() {
         tokio::task::yield_now().await;
     }
     drop(registration);
-    let mut seen = std::pin::pin!(registry.observe("web").unwrap());
+    let mut seen = registry.watch("web").unwrap();
     let is_gone = async { while !seen.try_next().await.unwrap().unwrap().is_empty() {} };
     let gone = tokio::time::timeout(Duration::from_secs(5), is_gone).await;
     gone.expect("the instance is still registered");

@@ -47,7 +47,7 @@ async fn fill(db: &Concord, count: usize) {
 #[tokio::test]
 async fn an_observer_that_is_behind_gets_the_present_after_a_few_lists() {
     let (db, _dir) = open().await;
-    let mut lists = Box::pin(db.registry().observe("web").unwrap());
+    let mut lists = db.registry().watch("web").unwrap();
     let mut next = async || soon("a list", lists.try_next()).await.unwrap().unwrap().len();
     assert_eq!(next().await, 0);
     fill(&db, 100).await;

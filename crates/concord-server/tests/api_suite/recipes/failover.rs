@@ -23,7 +23,7 @@ pub(crate) async fn holders_and_waiters_outlast(db: &Concord, outage: impl Futur
     until_in_line(&lock, 2).await;
     let next = lock.line().await.unwrap().remove(1);
     let registration = registry.register("outlast", "one", "before").await.unwrap();
-    let mut observed = Box::pin(registry.observe("outlast").unwrap());
+    let mut observed = registry.watch("outlast").unwrap();
     observed.try_next().await.unwrap();
 
     outage.await;

@@ -18,8 +18,7 @@ async fn instances(db: &Concord, service: &str) -> Vec<Instance> {
 }
 
 pub(crate) async fn instances_are_found_on_every_node_for_as_long_as_they_live(db: &Concord, peer: &Concord) {
-    let observed = peer.registry().observe("web").unwrap();
-    let mut observed = Box::pin(observed);
+    let mut observed = peer.registry().watch("web").unwrap();
     let mut next = async || soon("news", observed.try_next()).await.unwrap().unwrap();
     assert!(next().await.is_empty());
     let registry = db.registry().ttl(LONG);

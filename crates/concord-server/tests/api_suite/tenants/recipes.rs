@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use concord_server::recipes::{Decision, Rate};
 use concord_server::{Concord, ErrorKind};
-use futures::{StreamExt as _, pin_mut};
 use serde_json::Value as Json;
 
 use super::member;
@@ -50,8 +49,7 @@ async fn use_every_recipe(acme: &Concord) {
     assert_eq!(acme.registry().instances("acme#web").await.unwrap().len(), 1);
     let services = acme.registry().services_named("acme#").await.unwrap();
     assert_eq!(services, [("acme#web".to_owned(), 1)]);
-    let seen = acme.registry().observe("acme#web").unwrap();
-    pin_mut!(seen);
+    let mut seen = acme.registry().watch("acme#web").unwrap();
     assert_eq!(seen.next().await.unwrap().unwrap()[0].instance, "a");
     for record in acme.scan().await.unwrap().records {
         assert!(record.key.as_bytes().starts_with(b"acme:"), "{}", record.key);
