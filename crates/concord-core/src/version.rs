@@ -125,9 +125,6 @@ pub struct Features {
     pub what: &'static str,
 }
 
-/// The versions up to release 0.3.0. The length is part of the type, so only [`SUPPORTED`] has later ones.
-pub const VERSIONS: [Features; 4] = *SUPPORTED.first_chunk().expect("released versions stay");
-
 /// All versions that this program supports, oldest first. `codec/command.rs` states which request codes each
 /// version added.
 pub const SUPPORTED: &[Features] = &[

@@ -29,18 +29,8 @@ pub const ELECTION_MAX: Duration = Duration::from_secs(60);
 /// Answers up to this size never wait for memory. Larger ones are sent in chunks of this size.
 pub const ANSWER_SMALL_BYTES: usize = 64 << 10;
 
-/// The memory for larger answers in release 0.2.0. It is now a part of the budget for memory in flight: see
-/// [`room::usage`](crate::memory::room::usage).
-pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
-
-/// The default budget for memory in flight, as a fraction of the memory of the process: one part in this many.
-pub const IN_FLIGHT_PART_OF_MEMORY: u64 = 6;
-
 /// The smallest budget for memory in flight.
 pub const IN_FLIGHT_BYTES_MIN: usize = 32 << 20;
-
-/// The largest budget for memory in flight, unless a larger one is set.
-pub const IN_FLIGHT_DEFAULT_BYTES_MAX: usize = 2 << 30;
 
 /// Request bodies up to this size do not count against the budget. They are smaller than the state of their request.
 pub const BODY_FREE_BYTES: usize = 4 << 10;
@@ -192,9 +182,6 @@ pub const SECRET_BYTES_MIN: usize = 16;
 
 /// The largest number of seeds in one list.
 pub const SEEDS_MAX: usize = concord_raft::limits::SEEDS_MAX;
-
-/// The largest configuration file.
-pub const CONFIG_BYTES_MAX: u64 = concord_input::limits::FILE_BYTES_MAX;
 
 /// The largest number of spans that wait to be exported. Further spans are dropped and counted.
 pub const TRACE_QUEUE_SPANS: usize = 8_192;

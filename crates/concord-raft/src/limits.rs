@@ -150,9 +150,6 @@ pub(crate) const APPEND_IN_FLIGHT_BYTES: usize = 8 << 20;
 /// The size of the part of a snapshot file in one message.
 pub(crate) const SNAPSHOT_MESSAGE_BYTES: usize = 1 << 20;
 
-/// The largest message between peers: one entry of the largest size and the fields around it.
-pub const PEER_MESSAGE_BYTES_MAX: usize = LARGEST_ENTRY_BYTES + (32 << 10);
-
 /// The number of entries applied before their view is published and their callers are answered.
 pub(crate) const APPLY_BURST_ENTRIES: usize = 64;
 

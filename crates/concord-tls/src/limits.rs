@@ -12,9 +12,6 @@ pub const LOG_WINDOW: Duration = Duration::from_secs(10);
 /// The longest window.
 pub const LOG_WINDOW_MAX: Duration = Duration::from_secs(3_600);
 
-/// The largest file of certificates or a key.
-pub const PEM_BYTES_MAX: u64 = concord_input::limits::FILE_BYTES_MAX;
-
 /// The largest file of revocation lists.
 pub(crate) const REVOCATIONS_BYTES_MAX: u64 = 16 << 20;
 

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use concord_input::limits::FILE_BYTES_MAX;
 use concord_input::text;
 use rustls::pki_types::pem::{PemObject as _, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -11,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::revocation::RevocationList;
-use crate::limits::{PEM_BYTES_MAX, REVOCATIONS_BYTES_MAX};
+use crate::limits::REVOCATIONS_BYTES_MAX;
 
 /// Why TLS cannot be set up. Never contains a part of a key.
 #[derive(Debug, thiserror::Error)]
@@ -106,7 +107,7 @@ fn contains(text: &[u8], part: &[u8]) -> bool {
 
 impl PemFile {
     pub(super) fn read(path: &Path) -> Result<Self, TlsError> {
-        Self::read_if(path, PEM_BYTES_MAX, |_| Ok(()))
+        Self::read_if(path, FILE_BYTES_MAX, |_| Ok(()))
     }
 
     pub(super) fn read_revocations(path: &Path) -> Result<Self, TlsError> {
@@ -115,7 +116,7 @@ impl PemFile {
 
     /// Reads a file that must be private to its owner.
     pub(super) fn read_private(path: &Path) -> Result<Self, TlsError> {
-        Self::read_if(path, PEM_BYTES_MAX, |file| check_is_private(path, file))
+        Self::read_if(path, FILE_BYTES_MAX, |file| check_is_private(path, file))
     }
 
     fn read_if(
