@@ -71,13 +71,6 @@ impl IndexAccess {
         self.definition.name()
     }
 
-    /// Returns whether the index finds records by their single value, not by the items of a list. The order
-    /// is then that of [`Extractor::sort_key`](crate::index::Extractor::sort_key).
-    #[must_use]
-    pub fn is_of_single_values(&self) -> bool {
-        self.strays == Strays::PartlyKnown && !self.definition.has_fields()
-    }
-
     /// Returns whether the records come in the order of this extractor's sort keys, each one once.
     #[doc(hidden)]
     #[must_use]

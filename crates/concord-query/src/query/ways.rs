@@ -202,13 +202,7 @@ impl<'a> Asked<'a, '_> {
 
 impl Query {
     /// Returns whether this query has an index that `reading_json`, the same query after [`Query::read_json`], cannot
-    /// use, and too many keys to do without it.
-    #[must_use]
-    pub fn depends_on_document_index(&self, reading_json: &Self, view: &ReadView) -> bool {
-        self.shown_depends_on_document_index(reading_json, view, None)
-    }
-
-    /// Like [`Query::depends_on_document_index`], but counts only the keys that `shown` allows.
+    /// use, and too many keys to do without it. It counts only the keys that `shown` allows.
     #[doc(hidden)]
     #[must_use]
     pub fn shown_depends_on_document_index(

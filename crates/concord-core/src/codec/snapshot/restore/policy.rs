@@ -16,17 +16,7 @@ impl StoreRestorer {
     ///
     /// # Errors
     ///
-    /// If the snapshot is malformed or incomplete, or its policy has more than `bytes_max` bytes.
-    #[doc(hidden)]
-    pub fn policy_only(chunks: impl Iterator<Item = Bytes>, bytes_max: u64) -> Result<ReadView, DecodeError> {
-        Self::policy_while(chunks, |bytes| bytes <= bytes_max)
-    }
-
-    /// Does the same for as long as `fits` accepts the size that the policy has reached.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Self::policy_only`].
+    /// If the snapshot is malformed or incomplete, or `fits` rejects a size that the policy reaches.
     #[doc(hidden)]
     pub fn policy_while(
         chunks: impl Iterator<Item = Bytes>,
