@@ -5,7 +5,6 @@ mod schedule;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -251,9 +250,7 @@ impl<'a> Backups<'a> {
     pub async fn stream(&self) -> Result<BackupStream, Error> {
         let (header, view) = self.cut("create").await?;
         let turn = room::export()?;
-        let memory = Some(AssertUnwindSafe(
-            self.node()?.service().old_view("the download of a backup", &view),
-        ));
+        let memory = Some(self.node()?.service().old_view("the download of a backup", &view));
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         let streamed = header.clone();
         tokio::task::spawn_blocking(move || {
@@ -500,8 +497,8 @@ pub struct BackupStream {
     /// The revision of the state in the backup.
     pub revision: Revision,
     pieces: mpsc::Receiver<Result<Bytes, Error>>,
-    /// `None` after the end. The wrapper keeps the traits of the released type.
-    memory: Option<AssertUnwindSafe<OldView>>,
+    /// `None` after the end.
+    memory: Option<OldView>,
 }
 
 impl BackupStream {
