@@ -36,8 +36,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::OkBody;
-use crate::api::header::REVISION;
 use bytes::Bytes;
 use concord_connect::dns::{LOOKUP_TIMEOUT, Resolver};
 use concord_core::ids::Revision;
@@ -51,6 +49,8 @@ pub use self::error::ClientError;
 pub use self::follow::{Event, Follow};
 pub use self::request::{Effect, Request, encode, key_path};
 pub use self::tls::ClientTls;
+use crate::api::OkBody;
+use crate::api::header::REVISION;
 use crate::endpoint_order::EndpointOrder;
 pub use crate::failover::TIMEOUT_MAX;
 

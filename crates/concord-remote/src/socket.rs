@@ -15,7 +15,6 @@ use std::time::Duration;
 use std::{fmt, io};
 
 pub use crate::api::calls::{CALL_HEAD_BYTES, FrameHead, VERSION};
-use crate::api::calls::{Call, FRAME_HEAD_BYTES};
 use bytes::Bytes;
 use concord_core::error::Error;
 use concord_core::wire::Wire as _;
@@ -25,6 +24,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Bu
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use crate::api::calls::{Call, FRAME_HEAD_BYTES};
 use crate::observed::Observed;
 use crate::{Attempt, ClientError, Delivery, Link};
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The path of the route.
 pub const PATH: &str = "/api/v1/login";
 
-/// The detail `reason` of a rejected password. A node without this route answers `unauthorized` without it.
+/// The detail `reason` of a rejected password. Clients of release 0.11.0 need it to recognize one.
 pub const WRONG_PASSWORD: &str = "wrong_password";
 
 /// A login.

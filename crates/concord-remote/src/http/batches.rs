@@ -13,7 +13,6 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::calls::{BATCH_BYTES_MAX, BATCH_CALLS_MAX, CALL_HEAD_BYTES};
 use concord_core::error::{Error, ErrorKind};
 use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -25,6 +24,7 @@ use tokio::time::{Instant, Sleep};
 use super::exchange::{Batch, Exchange};
 use super::route::Route;
 use super::{Client, ClientError, IDLE_MAX};
+use crate::api::calls::{BATCH_BYTES_MAX, BATCH_CALLS_MAX, CALL_HEAD_BYTES};
 use crate::observed::Observed;
 use crate::{Attempt, Delivery, Link};
 

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::login::{LoginAnswer, PATH};
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use serde_json::json;
@@ -16,6 +15,7 @@ use tokio::time::Instant;
 use super::error::TIMED_OUT;
 use super::token_file::TokenFile;
 use super::{Client, ClientError, Effect, Request, TIMEOUT_MAX, receive};
+use crate::api::login::{LoginAnswer, PATH};
 
 const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::api::header::REVISION;
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::error::ClientError;
 use super::request::{Effect, Request};
 use super::{Client, refusal};
+use crate::api::header::REVISION;
 
 /// The longest time without data before the node counts as failed.
 const SILENCE_MAX: Duration = Duration::from_secs(60);

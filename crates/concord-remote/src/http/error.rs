@@ -1,12 +1,12 @@
 //! Makes errors from answers and failures of HTTP.
 
-use crate::api::{ErrorBody, ErrorPart};
 pub use crate::error::ClientError;
 use concord_connect::tls;
 use serde_json::Value;
 
 use super::Answer;
 use super::request::Effect;
+use crate::api::{ErrorBody, ErrorPart};
 
 /// The reason for every time limit of a connection.
 pub(super) const TIMED_OUT: &str = "timed out";

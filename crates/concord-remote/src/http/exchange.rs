@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use crate::api::calls::{BATCH_BYTES_MAX, Call, FRAME_HEAD_BYTES, FrameHead, VERSION};
-use crate::api::header::{CLUSTER, REVISION};
 use bytes::{Buf as _, Bytes, BytesMut};
 use concord_core::Revision;
 use concord_core::error::Error;
@@ -12,6 +10,8 @@ use reqwest::StatusCode;
 
 use super::route::Route;
 use super::{ANSWER_BYTES_MAX, ClientError, Effect, refusal};
+use crate::api::calls::{BATCH_BYTES_MAX, Call, FRAME_HEAD_BYTES, FrameHead, VERSION};
+use crate::api::header::{CLUSTER, REVISION};
 use crate::{Attempt, Delivery};
 
 /// The body of a request.

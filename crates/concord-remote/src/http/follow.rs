@@ -5,13 +5,13 @@
 
 use std::time::{Duration, Instant};
 
-use crate::api::header::{LAST_EVENT_ID, REVISION};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::error::ClientError;
 use super::request::{Effect, Request};
 use super::{ANSWER_BYTES_MAX, Answer, Client, WATCH_PROGRESS, refusal};
+use crate::api::header::{LAST_EVENT_ID, REVISION};
 use crate::failover::{PAUSE_FIRST, PAUSE_LAST};
 use crate::link::TokenVersion;
 

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-use crate::api::header::IDEMPOTENCY_KEY;
 use bytes::Bytes;
 use concord_core::options::REQUEST_TIMEOUT;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -14,6 +13,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::error::ClientError;
+use crate::api::header::IDEMPOTENCY_KEY;
 use crate::failover::node_timeout;
 
 /// All characters except those without a special meaning in a URL.

@@ -10,7 +10,6 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, ready};
 
-use crate::api::calls::{MEDIA_TYPE, PATH};
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, Incoming};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HOST, HeaderMap, HeaderValue};
@@ -21,6 +20,7 @@ use tokio::time::Instant;
 
 use super::connection::Connection;
 use super::{Client, ClientError, Effect, IDLE_MAX};
+use crate::api::calls::{MEDIA_TYPE, PATH};
 
 /// The largest number of idle connections to one endpoint.
 const IDLE_CONNECTIONS_MAX: usize = 256;
