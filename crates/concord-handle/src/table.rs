@@ -252,7 +252,11 @@ impl<T: DeserializeOwned> Table<T> {
     /// are those of [`Concord::lookup`], with `not_found` if the index has only keys of other prefixes, and
     /// `invalid_request` for a value that is bytes.
     pub fn lookup(&self, index: impl AsRef<str>) -> Rows<'_, T, Lookup<'_>> {
-        let lookup = self.concord.lookup(index).plan(self.plan).of_table(&self.prefix);
+        let lookup = self
+            .concord
+            .lookup(index)
+            .plan(self.plan)
+            .of_table(&self.prefix, RowType::read_by::<T>());
         Rows::new(&self.prefix, lookup, Lookup::limit, |lookup| {
             lookup.records().boxed()
         })

@@ -13,4 +13,5 @@ mod steps;
 mod subscriptions;
 mod tables;
 mod telemetry;
+mod text_times;
 mod watches;

@@ -11,7 +11,7 @@ use crate::codec::DecodeError;
 use crate::expr::Arithmetic;
 use crate::idempotency::fingerprint;
 use crate::ids::{LeaseId, Millis, Revision};
-use crate::index::{Index, IndexName, Sorter, Wanted, group_of, is_value, scope};
+use crate::index::{Index, IndexDefinition, IndexName, Sorter, Wanted, group_of, is_value, scope};
 use crate::key::{Key, KeyRange};
 use crate::record::cell::Header;
 use crate::record::{Record, RecordRef};
@@ -165,6 +165,12 @@ impl IndexRules {
 
     pub(crate) fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         Index::decode(bytes).map(Self)
+    }
+
+    /// Returns the definition of the index.
+    #[must_use]
+    pub fn definition(&self) -> &IndexDefinition {
+        &self.0.definition
     }
 
     /// Returns whether the index calculates. Its rule is not among the bytes of these rules: see [`Self::with_arithmetic`].

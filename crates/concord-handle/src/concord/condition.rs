@@ -8,6 +8,7 @@ use serde::Serialize;
 
 pub(super) use self::bindings::{Bindings, Predicate};
 use super::convert::IntoValue;
+use super::text_times::{ComparedField, Rows};
 use super::write::{Delete, Put, Write};
 use crate::error::Error;
 
@@ -38,6 +39,11 @@ impl Only {
             (Ok(None), Ok(condition)) => Ok(Some(condition)),
             (Ok(Some(_)), Ok(_)) => Err(second_condition()),
         };
+    }
+
+    pub(super) fn compared_fields(&self) -> Vec<ComparedField> {
+        let predicate = self.predicate.as_ref();
+        predicate.map_or_else(Vec::new, |predicate| predicate.compared_fields(|| Rows::Written))
     }
 
     pub(super) fn into_condition(mut self) -> Result<Option<Condition>, Error> {

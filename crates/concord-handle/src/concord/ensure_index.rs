@@ -10,7 +10,7 @@ use concord_core::command::Command;
 use concord_core::index::{Extractor, IndexDefinition, IndexProgress, IndexStatus};
 use tokio::time::Instant;
 
-pub(super) use self::typed::path_of;
+pub(super) use self::typed::{document_of, path_of};
 use super::index_guard::Guard;
 use super::{Concord, CreateIndex, Operation, Write, WriteKind as _};
 use crate::error::{Error, ErrorKind};

@@ -28,6 +28,7 @@ use super::{Concord, IndexValue, by_backend, call};
 use crate::answer::Answer;
 use crate::error::Error;
 use crate::limits;
+use crate::shape::RowType;
 use concord_core::options::ReadPlan;
 
 /// # Indexes
@@ -138,6 +139,7 @@ impl Concord {
             equal: None,
             contents: Contents::default(),
             table: None,
+            row: None,
             keys_only: false,
             cursor: None,
             plan: self.read_plan(),
@@ -330,6 +332,8 @@ pub struct Lookup<'a> {
     contents: Contents,
     /// The prefix of the table that looks up.
     table: Option<&'a str>,
+    /// The type of its rows.
+    row: Option<RowType>,
     keys_only: bool,
     cursor: Option<IndexCursor>,
     plan: ReadPlan,
@@ -380,9 +384,10 @@ impl<'a> Lookup<'a> {
         self
     }
 
-    /// Adds the checks of a table with this prefix.
-    pub(crate) fn of_table(mut self, prefix: &'a str) -> Self {
+    /// Adds the checks of a table with this prefix and type.
+    pub(crate) fn of_table(mut self, prefix: &'a str, row: RowType) -> Self {
         self.table = Some(prefix);
+        self.row = Some(row);
         self
     }
 
@@ -564,10 +569,10 @@ impl<'a> IntoFuture for Lookup<'a> {
             let mut page = call::lookup(concord, plan, request, self.cursor, self.keys_only);
             if let Some(fields) = time_fields {
                 let prefix = self.table.unwrap_or_default();
+                let row = self.row;
                 page = Operation::waiting(async move {
                     let page = page.await?;
-                    let has_rows = !page.records.is_empty();
-                    fields.check(concord, plan, prefix, has_rows).await?;
+                    fields.check(concord, plan, prefix, row).await?;
                     Ok(page)
                 });
             }

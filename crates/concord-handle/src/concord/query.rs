@@ -24,6 +24,7 @@ pub(super) use self::steps::{Step, compile};
 use super::condition::Bindings;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
+use super::text_times::{ComparedField, Rows, after_check};
 use super::write::{Write, WriteKind};
 use super::{Concord, call};
 use crate::answer::Answer;
@@ -133,12 +134,18 @@ impl<'a> Query<'a> {
         self
     }
 
-    fn take_steps(&mut self) -> Result<Vec<Step>, Error> {
-        for step in &self.steps {
-            if let Step::Filter(filter) = step {
-                self.bindings.check_times(filter)?;
-            }
-        }
+    fn compared_fields(&self) -> Result<Vec<ComparedField>, Error> {
+        let filters = self.steps.iter().filter_map(|step| {
+            let Step::Filter(filter) = step else { return None };
+            Some(filter.as_str())
+        });
+        self.bindings
+            .compared_fields(filters, || Rows::of_query(&self.steps))
+    }
+
+    /// Returns the steps with their constants, and the fields that they compare with a `Time`.
+    fn take_steps(&mut self) -> Result<(Vec<Step>, Vec<ComparedField>), Error> {
+        let fields = self.compared_fields()?;
         let constants = std::mem::take(&mut self.bindings).into_constants()?;
         let mut steps = std::mem::take(&mut self.steps);
         steps.extend(
@@ -146,12 +153,17 @@ impl<'a> Query<'a> {
                 .into_iter()
                 .map(|(name, constant)| Step::Bind(name, constant)),
         );
-        Ok(steps)
+        Ok((steps, fields))
     }
 
     fn found(mut self, output: Output) -> Operation<'a, Result<Found, Error>> {
-        call::checked(self.take_steps(), |steps| {
-            call::query(self.concord, self.plan, steps, output, self.revision, self.cursor)
+        call::checked(self.take_steps(), |(steps, mut fields)| {
+            // The first page has checked them for the later ones.
+            if self.cursor.is_some() {
+                fields.clear();
+            }
+            let found = call::query(self.concord, self.plan, steps, output, self.revision, self.cursor);
+            after_check(self.concord, self.plan, fields, found)
         })
     }
 
@@ -219,7 +231,7 @@ impl<'a> Query<'a> {
     ///
     /// A value is null, a bool, a number, text, bytes or a list of these. A float that is not finite is null, as in a
     /// document. The request fails with `invalid_request` if a name is unbound, unused, bound twice or that of a
-    /// variable.
+    /// variable. It also fails if a filter compares a [`Time`](crate::table::Time) with a time that is stored as text.
     pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {
         self.bindings.bind(name, &value);
         self
@@ -309,7 +321,8 @@ impl<'a> Query<'a> {
         concord
             .draft(DeleteWhere {
                 is_more: self.cursor.is_some() || self.revision.is_some(),
-                asked: self.take_steps().and_then(|steps| compile(&steps)),
+                fields: self.compared_fields().unwrap_or_default(),
+                asked: self.take_steps().and_then(|(steps, _)| compile(&steps)),
                 limit: self.limit,
             })
             .timeout(timeout)
@@ -449,7 +462,7 @@ impl<'a> IntoFuture for ExplainQuery<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(mut self) -> Self::IntoFuture {
-        call::checked(self.0.take_steps(), |steps| {
+        call::checked(self.0.take_steps(), |(steps, _)| {
             call::explain(self.0.concord, self.0.plan, steps)
         })
     }
@@ -459,6 +472,7 @@ impl<'a> IntoFuture for ExplainQuery<'a> {
 #[derive(Debug)]
 pub struct DeleteWhere {
     asked: Result<Asked, Error>,
+    fields: Vec<ComparedField>,
     limit: Option<usize>,
     /// Whether a cursor or a revision is set, which a delete does not support.
     is_more: bool,
@@ -478,6 +492,10 @@ pub struct DeletedWhere {
 
 impl WriteKind for DeleteWhere {
     type Answer = DeletedWhere;
+
+    fn compared_fields(&self) -> Vec<ComparedField> {
+        self.fields.clone()
+    }
 
     fn command(self) -> Result<Command, Error> {
         let asked = self.asked?;

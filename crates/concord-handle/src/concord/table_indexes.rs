@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::index_guard::{Guard, Written};
 use super::index_value::Content;
+use super::text_times::Subject;
 use super::{Concord, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
 
@@ -29,8 +30,8 @@ pub(super) struct TableIndexes {
     guards: RwLock<BTreeMap<String, Guard>>,
     /// The indexes and prefixes for which a lookup without rows is no mistake.
     covered: RwLock<BTreeSet<(IndexName, String)>>,
-    /// The indexes and positions of fields in which a lookup with a `Time` has found numbers.
-    numeric: RwLock<BTreeSet<(IndexName, u32)>>,
+    /// The fields that need no further search for times as text.
+    probed: RwLock<BTreeSet<Subject>>,
 }
 
 impl Concord {
@@ -113,16 +114,16 @@ impl Concord {
 }
 
 impl TableIndexes {
-    pub(super) fn has_numbers(&self, index: &IndexName, position: u32) -> bool {
-        self.numeric.read().contains(&(index.clone(), position))
+    pub(super) fn is_probed(&self, subject: &Subject) -> bool {
+        self.probed.read().contains(subject)
     }
 
-    pub(super) fn note_numbers(&self, index: IndexName, position: u32) {
-        let mut numeric = self.numeric.write();
-        if numeric.len() >= COVERED_MAX {
-            numeric.clear();
+    pub(super) fn note_probed(&self, subject: Subject) {
+        let mut probed = self.probed.write();
+        if probed.len() >= COVERED_MAX {
+            probed.clear();
         }
-        numeric.insert((index, position));
+        probed.insert(subject);
     }
 
     fn check_row(&self, row: &Written<'_>) -> Result<(), Error> {

@@ -1,68 +1,27 @@
-//! Refuses to compare a [`Time`](crate::table::Time) with a time that is stored as text. A `Time` is a number, so such a comparison would find
-//! all rows or none.
+//! Refuses to compare a [`Time`](crate::table::Time) with a time that is stored as text. A `Time` is a number, so such a
+//! comparison would find all rows or none.
 //!
-//! A filter names its field, so the type of the table decides. A lookup only names an index, whose definition the caller may
-//! not be allowed to read, so the entries of the index decide. `index_guard.rs` knows earlier, for an index that this handle
-//! has ensured.
+//! The type of a table decides if it has text in the field. Otherwise a bounded read of the stored rows decides. There, a
+//! time is any text with a digit, because words such as `"never"` can share a field with times. `index_guard.rs` knows
+//! without a request, for an index that this handle has ensured.
+
+mod filter;
+mod lookup;
 
 use std::any::type_name;
-use std::ops::Bound;
 
-use concord_core::expr::{Binary, Expr, Literal};
-use concord_core::index::{Extractor, IndexName, fields_of, tuple};
-use concord_core::limits::INDEX_FIELDS_MAX;
-use concord_core::options::ReadPlan;
-use concord_core::view::IndexRequest;
+use bytes::Bytes;
+use concord_core::index::{IndexName, PathStep};
 
-use super::ensure_index::path_of;
-use super::index_value::Content;
-use super::{Concord, call};
-use crate::error::Error;
+pub(super) use self::filter::{ComparedField, Rows, TIME_CONSTANT, after_check, compared_fields};
+pub(crate) use self::lookup::TimeFields;
+use super::Concord;
+use crate::error::{Error, ErrorKind};
 use crate::shape::{Form, RowType};
-
-/// The constant that stands for a `Time` in the filter that [`check_filter`] gets.
-pub(super) const TIME_CONSTANT: &str = r#"b"table::Time""#;
-const TIME_BYTES: &[u8] = b"table::Time";
-/// The entries that a probe reads. Some can belong to other tables.
-const PROBE_ENTRIES: usize = 16;
 
 /// Returns whether a type is a `Time`, or has one in a tuple, list or option. Serde shows only its number.
 pub(super) fn has_time<V: ?Sized>() -> bool {
     type_name::<V>().contains(concat!(env!("CARGO_CRATE_NAME"), "::table::time::Time"))
-}
-
-/// Rejects a filter that compares [`TIME_CONSTANT`] with a field that the type stores as text.
-pub(super) fn check_filter(filter: &Expr, row: &RowType) -> Result<(), Error> {
-    if let Expr::Binary(_, left, right) = filter {
-        for (field, other) in [(left, right), (right, left)] {
-            let Some(path) = path_of(field) else { continue };
-            let found = row.at(&path);
-            if found.form == Form::Scalar && found.is_text && is_of_time(other) {
-                return Err(refusal(&format!("`{}`", Extractor::Path(path))));
-            }
-        }
-    }
-    operands(filter)
-        .into_iter()
-        .try_for_each(|operand| check_filter(operand, row))
-}
-
-/// Returns whether an operand is a time, a list with one, or a time with an offset.
-fn is_of_time(operand: &Expr) -> bool {
-    if let Expr::List(_) | Expr::Binary(Binary::Add | Binary::Subtract, ..) = operand {
-        return operands(operand).into_iter().any(is_of_time);
-    }
-    matches!(operand, Expr::Literal(Literal::Bytes(bytes)) if bytes == TIME_BYTES)
-}
-
-fn operands(expression: &Expr) -> Vec<&Expr> {
-    match expression {
-        Expr::Literal(_) | Expr::Variable(_) => Vec::new(),
-        Expr::List(parts) | Expr::All(parts) | Expr::Any(parts) => parts.iter().collect(),
-        Expr::Unary(_, operand) => vec![operand],
-        Expr::Index(left, right) | Expr::Has(left, right) | Expr::Binary(_, left, right) => vec![left, right],
-        Expr::Conditional(parts) => parts.iter().collect(),
-    }
 }
 
 pub(super) fn refusal(field: &str) -> Error {
@@ -71,81 +30,64 @@ pub(super) fn refusal(field: &str) -> Error {
     ))
 }
 
-/// The fields of an index that a lookup compares with a `Time`.
-#[derive(Debug)]
-pub(crate) struct TimeFields {
-    index: IndexName,
-    /// The values of the lookup, from the first field on.
-    values: Vec<Literal>,
-    content: Content,
+/// What the type of a table says about a field.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Declared {
+    Text,
+    NoText,
+    /// The type takes several kinds of values, or does not have the field.
+    Unknown,
 }
 
-impl TimeFields {
-    /// Returns `None` for a lookup without a `Time`. `leading` has the values before the bounds of the request.
-    pub(super) fn of(
-        request: &IndexRequest,
-        leading: [&Option<Literal>; 2],
-        content: Content,
-    ) -> Option<Self> {
-        if !content.has_time() {
-            return None;
-        }
-        let mut values: Vec<Literal> = leading.into_iter().flatten().cloned().collect();
-        let bound = [&request.from, &request.to]
-            .into_iter()
-            .find_map(|bound| match bound {
-                Bound::Included(value) | Bound::Excluded(value) => Some(value.clone()),
-                Bound::Unbounded => None,
-            });
-        values.extend(bound);
-        Some(Self {
-            index: request.name.clone(),
-            values: fields_of(&tuple(&values), INDEX_FIELDS_MAX)?,
-            content,
-        })
-    }
-
-    /// Fails if a row below `prefix` has text that begins with a digit in one of the fields. Other text is no time, and
-    /// can share a field with times, as `"never"` does.
-    ///
-    /// `has_rows` says whether the lookup has found any. Without such text, they prove that the field has numbers, and the
-    /// handle does not ask again.
-    pub(crate) async fn check(
-        self,
-        concord: &Concord,
-        plan: ReadPlan,
-        prefix: &str,
-        has_rows: bool,
-    ) -> Result<(), Error> {
-        let known = &concord.background().table_indexes;
-        for (position, before) in (0_u32..).zip(0..self.values.len()) {
-            if !self.content.is_time(position) || known.has_numbers(&self.index, position) {
-                continue;
-            }
-            let page = call::lookup(concord, plan, self.probe(before), None, true).await?;
-            let mut keys = page.records.iter().map(|record| &record.key);
-            if let Some(key) = keys.find(|key| key.as_bytes().starts_with(prefix.as_bytes())) {
-                let field = format!("index {}: field {} of {key}", self.index, position + 1);
-                return Err(refusal(&field).with("index", self.index.to_string()));
-            }
-            if has_rows && page.records.is_empty() {
-                known.note_numbers(self.index.clone(), position);
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the lookup of text that begins with a digit, in the field after this many values.
-    fn probe(&self, before: usize) -> IndexRequest {
-        let from = Bound::Included(Literal::String("0".to_owned()));
-        let to = Bound::Excluded(Literal::String(":".to_owned()));
-        let request = IndexRequest {
-            limit: PROBE_ENTRIES,
-            ..IndexRequest::range(self.index.clone(), from, to)
+impl Declared {
+    fn at(row: Option<&RowType>, path: Option<&[PathStep]>) -> Self {
+        let (Some(row), Some(path)) = (row, path) else {
+            return Self::Unknown;
         };
-        match self.values.get(..before).unwrap_or_default() {
-            [] => request,
-            leading => request.within(&tuple(leading)),
+        let found = row.at(path);
+        if found.form != Form::Scalar {
+            return Self::Unknown;
         }
+        if found.is_text { Self::Text } else { Self::NoText }
     }
+}
+
+/// A field of some rows, as a handle remembers it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Subject {
+    /// The name of an index, the prefix of a table, and the position of the field.
+    Index(IndexName, String, usize),
+    /// The encoded steps of the query that looks for text.
+    Filter(Bytes),
+}
+
+/// Runs a probe, unless an earlier one has settled the subject. The probe returns whether it has done so. Rows without
+/// any time prove nothing about later ones.
+async fn probe_once(
+    concord: &Concord,
+    subject: Subject,
+    probe: impl Future<Output = Result<bool, Error>> + Send,
+) -> Result<(), Error> {
+    let known = &concord.background().table_indexes;
+    if known.is_probed(&subject) {
+        return Ok(());
+    }
+    let is_settled = match probe.await {
+        Ok(is_settled) => is_settled,
+        Err(error) if cannot_tell(&error) => true,
+        Err(error) => return Err(error),
+    };
+    if is_settled {
+        known.note_probed(subject);
+    }
+    Ok(())
+}
+
+/// Returns whether a probe has failed for good: the caller may not read, the server is too old, or the probe has reached
+/// its limit. The request then goes ahead.
+fn cannot_tell(error: &Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::Forbidden | ErrorKind::Unsupported | ErrorKind::BatchTooLarge
+    )
 }

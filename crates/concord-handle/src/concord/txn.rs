@@ -42,6 +42,7 @@ use serde::Serialize;
 use super::bulk::Item;
 use super::condition::Predicate;
 use super::convert::{IntoValue, ttl_millis};
+use super::text_times::{ComparedField, Rows};
 use super::write::{Stores, Write, WriteKind, key_of, parts, unexpected_reply};
 use super::{Concord, LookupPage, call};
 use crate::error::Error;
@@ -66,12 +67,13 @@ impl Concord {
 
     /// Runs a transaction that is already complete.
     pub fn transact(&self, txn: Txn) -> Write<'_, Transaction> {
-        let step = |operation| Step(Ok(operation));
+        let step = |operation| Step::of(Ok(operation));
         self.draft(Transaction {
             compares: txn.compares.into_iter().map(Ok).collect(),
             success: txn.success.into_iter().map(step).collect(),
             failure: txn.failure.into_iter().map(step).collect(),
             fence: None,
+            fields: Vec::new(),
         })
     }
 
@@ -122,6 +124,8 @@ pub struct Transaction {
     failure: Vec<Step>,
     /// The condition without which no step runs, and the error if it is false.
     fence: Option<(When, Box<Error>)>,
+    /// The fields that its own compares compare with a `Time`.
+    fields: Vec<ComparedField>,
 }
 
 impl Transaction {
@@ -132,7 +136,12 @@ impl Transaction {
 
     /// Adds a compare. The transaction succeeds only if all compares are true.
     pub fn when(mut self, condition: impl Into<When>) -> Self {
-        self.compares.push(condition.into().into_compare());
+        let condition: When = condition.into();
+        if let Ok(keys) = &condition.keys {
+            self.fields
+                .extend(condition.predicate.compared_fields(|| Rows::of_keys(keys)));
+        }
+        self.compares.push(condition.into_compare());
         self
     }
 
@@ -203,6 +212,12 @@ impl Stores for Transaction {}
 impl WriteKind for Transaction {
     type Answer = Transacted;
 
+    fn compared_fields(&self) -> Vec<ComparedField> {
+        let steps = self.success.iter().chain(&self.failure);
+        let nested = steps.flat_map(|step| &step.1);
+        self.fields.iter().chain(nested).cloned().collect()
+    }
+
     fn command(self) -> Result<Command, Error> {
         self.into_txn().map(Command::Txn)
     }
@@ -257,11 +272,18 @@ impl When {
 
 /// A step of a transaction.
 #[derive(Clone, Debug)]
-pub struct Step(Result<Operation, Error>);
+pub struct Step(Result<Operation, Error>, Vec<ComparedField>);
+
+impl Step {
+    const fn of(operation: Result<Operation, Error>) -> Self {
+        Self(operation, Vec::new())
+    }
+}
 
 impl From<Transaction> for Step {
     fn from(nested: Transaction) -> Self {
-        Self(nested.into_txn().map(Operation::Txn))
+        let fields = nested.compared_fields();
+        Self(nested.into_txn().map(Operation::Txn), fields)
     }
 }
 
@@ -368,7 +390,7 @@ impl OneKey {
 
     /// Reads the key.
     pub fn get(self) -> Step {
-        Step(self.into_keys().map(|keys| Operation::Get { keys, limit: None }))
+        Step::of(self.into_keys().map(|keys| Operation::Get { keys, limit: None }))
     }
 
     /// Stores a value.
@@ -407,7 +429,7 @@ impl OneKey {
             let lifetime = lifetime?;
             Ok(TouchItem { key, lifetime })
         });
-        Step(item.map(Operation::Touch))
+        Step::of(item.map(Operation::Touch))
     }
 
     fn into_keys(self) -> Result<Keys, Error> {
@@ -437,7 +459,7 @@ impl ManyKeys {
     }
 
     fn read(self, limit: Option<u64>) -> Step {
-        Step(self.into_keys().map(|keys| Operation::Get { keys, limit }))
+        Step::of(self.into_keys().map(|keys| Operation::Get { keys, limit }))
     }
 
     fn into_keys(self) -> Result<Keys, Error> {
@@ -537,7 +559,7 @@ impl PutStep {
 
 impl From<PutStep> for Step {
     fn from(put: PutStep) -> Self {
-        Self(put.operation())
+        Self::of(put.operation())
     }
 }
 
@@ -560,7 +582,7 @@ impl DeleteStep {
 impl From<DeleteStep> for Step {
     fn from(delete: DeleteStep) -> Self {
         let return_previous = delete.return_previous;
-        Self(delete.keys.map(|keys| Operation::Delete {
+        Self::of(delete.keys.map(|keys| Operation::Delete {
             keys,
             return_previous,
         }))

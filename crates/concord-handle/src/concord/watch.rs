@@ -17,6 +17,7 @@ use serde::Serialize;
 use super::condition::Predicate;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
+use super::text_times::{Rows, after_check};
 use super::watcher::{Source, WatchRequest, Watcher};
 use super::write::key_of;
 use super::{Concord, Page, call};
@@ -282,6 +283,9 @@ impl<'a> IntoFuture for Watch<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         call::checked(self.check(), |filter| {
+            let fields = self
+                .predicate
+                .compared_fields(|| Rows::of_selector(&filter.selector));
             let source = Source::Keys {
                 filter,
                 is_whole: self.is_whole,
@@ -293,7 +297,8 @@ impl<'a> IntoFuture for Watch<'a> {
                 after: self.after,
                 progress: self.progress,
             };
-            Watcher::open(self.concord, self.plan, request)
+            let watcher = Watcher::open(self.concord, self.plan, request);
+            after_check(self.concord, self.plan, fields, watcher)
         })
     }
 }

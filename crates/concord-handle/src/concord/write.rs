@@ -28,6 +28,7 @@ use super::condition::Only;
 use super::convert::{IntoValue, lifetime, ttl_millis};
 use super::lease::choose_lease;
 use super::operation::Operation;
+use super::text_times::{ComparedField, after_check};
 use super::txn::{Transaction, key};
 use super::write_id::identify;
 use super::{Concord, by_backend};
@@ -204,6 +205,12 @@ pub trait WriteKind: Send {
     fn adds_to(&self) -> Option<Key> {
         None
     }
+
+    /// Returns the fields that its expressions compare with a `Time`.
+    #[doc(hidden)]
+    fn compared_fields(&self) -> Vec<ComparedField> {
+        Vec::new()
+    }
 }
 
 impl<K> Write<'_, K> {
@@ -252,6 +259,7 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
         } = self;
         let lost = kind.fence_error();
         let adds_to = kind.adds_to();
+        let fields = kind.compared_fields();
         let mut request = kind
             .command()
             .and_then(|command| request(concord, command, idempotency_name, keeps_lifetime));
@@ -260,7 +268,13 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             (request.extension, request.keeps_lifetime) = (Some(Box::new(extension)), true);
         }
         let reply = perform(concord, request, packing, timeout);
-        Operation::waiting(reply.map(move |reply| K::checked_answer(reply?, lost)))
+        let answer = move |reply: Result<Reply, Error>| K::checked_answer(reply?, lost);
+        if fields.is_empty() {
+            return Operation::waiting(reply.map(answer));
+        }
+        let mut plan = concord.read_plan();
+        plan.timeout = timeout;
+        Operation::waiting(after_check(concord, plan, fields, Operation::waiting(reply)).map(answer))
     }
 }
 
@@ -417,6 +431,10 @@ impl Write<'_, Put> {
 impl WriteKind for Put {
     type Answer = Written;
 
+    fn compared_fields(&self) -> Vec<ComparedField> {
+        self.only.compared_fields()
+    }
+
     fn command(self) -> Result<Command, Error> {
         Ok(Command::Put {
             key: self.key?,
@@ -466,6 +484,10 @@ impl Write<'_, Delete> {
 
 impl WriteKind for Delete {
     type Answer = Deleted;
+
+    fn compared_fields(&self) -> Vec<ComparedField> {
+        self.only.compared_fields()
+    }
 
     fn command(self) -> Result<Command, Error> {
         Ok(Command::Delete {

@@ -270,8 +270,9 @@ async fn a_time_is_not_compared_with_text_although_another_program_has_made_the_
     db.ensure_index("all", "($.org, $.at, $.due)").await.unwrap();
     let table = db.table::<Row>("t:");
     let at = Time::from_micros(1);
-    // A lookup in the empty table must not count as a proof for later ones.
-    assert!(table.lookup("due").before(at).await.unwrap().is_empty());
+    // The type needs no rows. Without a type, an empty index must not count as a proof for later lookups.
+    assert!(table.lookup("due").before(at).await.is_err());
+    assert!(db.lookup("due").before(at).await.unwrap().records.is_empty());
     let due = Some(chrono::DateTime::UNIX_EPOCH);
     table.put("a", &Row { org: 7, at, due }).await.unwrap();
     assert_eq!(table.lookup("all").within(7).upto(at).await.unwrap().len(), 1);

@@ -7,7 +7,7 @@ use concord_query::expression::Parameters;
 use serde::Serialize;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
-use crate::concord::text_times;
+use crate::concord::text_times::{self, ComparedField, Rows};
 use crate::error::Error;
 use crate::shape::RowType;
 
@@ -47,10 +47,15 @@ impl Bindings {
         }
     }
 
-    /// Rejects a filter that compares a `Time` with a field that the table stores as text.
-    pub(in crate::concord) fn check_times(&self, filter: &str) -> Result<(), Error> {
-        let (Some(row), Ok(constants), [_, ..]) = (&self.row, &self.constants, self.times.as_slice()) else {
-            return Ok(());
+    /// Returns the fields that filters compare with a `Time`, and that only the stored rows can decide. Fails for a field
+    /// that the table stores as text.
+    pub(in crate::concord) fn compared_fields<'a>(
+        &self,
+        filters: impl Iterator<Item = &'a str>,
+        rows: impl FnOnce() -> Rows,
+    ) -> Result<Vec<ComparedField>, Error> {
+        let (Ok(constants), [_, ..]) = (&self.constants, self.times.as_slice()) else {
+            return Ok(Vec::new());
         };
         let mut parameters = Parameters::new();
         for (name, constant) in constants {
@@ -60,10 +65,10 @@ impl Bindings {
             }
         }
         // The request itself reports an invalid filter, with the position of the error.
-        let Ok(filter) = parameters.parse(filter) else {
-            return Ok(());
-        };
-        text_times::check_filter(filter.root(), row)
+        let filters: Vec<_> = filters
+            .filter_map(|filter| parameters.parse(filter).ok())
+            .collect();
+        text_times::compared_fields(&filters, self.row.as_ref(), &rows())
     }
 
     pub(in crate::concord) fn into_constants(self) -> Result<Vec<(String, String)>, Error> {
@@ -79,10 +84,15 @@ pub(in crate::concord) struct Predicate {
 }
 
 impl Predicate {
+    /// See [`Bindings::compared_fields`]. [`Predicate::parse`] returns its error.
+    pub(in crate::concord) fn compared_fields(&self, rows: impl FnOnce() -> Rows) -> Vec<ComparedField> {
+        let filters = self.text.as_deref().into_iter();
+        self.bindings.compared_fields(filters, rows).unwrap_or_default()
+    }
+
     pub(in crate::concord) fn parse(self) -> Result<Option<Expression>, Error> {
-        if let Some(text) = &self.text {
-            self.bindings.check_times(text)?;
-        }
+        self.bindings
+            .compared_fields(self.text.as_deref().into_iter(), || Rows::Written)?;
         let mut parameters = Parameters::new();
         for (name, constant) in self.bindings.constants? {
             parameters.bind(&name, &constant)?;

@@ -23,6 +23,7 @@ use crate::concord::text_times::TimeFields;
 use crate::concord::{IndexValue, Lookup, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
 use crate::limits::SCAN_PAGE_DEFAULT;
+use crate::shape::RowType;
 use crate::table::{AnyTable, Id};
 
 /// The revision of a write that has not committed, for an index of revisions. It follows all others.
@@ -312,19 +313,19 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxLookup<'a, K, T>
         fn look_up(
             tx: &Tx,
             search: Result<Search, Error>,
-            time_fields: Option<(TimeFields, String)>,
+            time_fields: Option<(TimeFields, String, RowType)>,
         ) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
             Operation::waiting(async move {
                 let rows = tx.look_up(search?).await?;
-                if let Some((fields, prefix)) = time_fields {
+                if let Some((fields, prefix, row)) = time_fields {
                     let plan = tx.concord.read_plan();
-                    fields.check(&tx.concord, plan, &prefix, !rows.is_empty()).await?;
+                    fields.check(&tx.concord, plan, &prefix, Some(row)).await?;
                 }
                 Ok(rows)
             })
         }
         let time_fields = self.lookup.time_fields();
-        let time_fields = time_fields.map(|fields| (fields, self.prefix.clone()));
+        let time_fields = time_fields.map(|fields| (fields, self.prefix.clone(), RowType::read_by::<T>()));
         let request = self.checked.and_then(|()| self.lookup.request_of_rows());
         let search = request.map(|request| Search {
             request,

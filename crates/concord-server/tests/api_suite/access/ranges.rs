@@ -110,3 +110,30 @@ async fn a_listing_without_any_right_in_its_range_is_empty() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn only_a_time_in_text_that_the_token_may_read_fails_a_lookup() {
+    let cluster = Cluster::start_with_auth(1).await;
+    let db = cluster.node(0);
+    let read = Permissions::of(&[Permission::Read]);
+    db.create_role("open", read).await.unwrap();
+    db.set_acl("open", "job:*:open", read).await.unwrap();
+    let token = db.create_token().role("open").await.unwrap();
+    db.ensure_index("due", "$.due").await.unwrap();
+    let now = concord_kv::table::Time::from_micros(1);
+    for (key, due, is_refused) in [
+        ("job:a:open", "never", false),
+        ("job:b:hidden", "Jan 5, 2027", false),
+        ("job:c:open", "Jan 6, 2027", true),
+    ] {
+        db.put_doc(key, &json!({"due": due})).await.unwrap();
+        for reader in handles(&cluster, token.secret.expose()) {
+            let query = reader.query().filter("value.due < now").bind("now", now);
+            for error in [reader.lookup("due").before(now).await.err(), query.await.err()] {
+                let names_key = error.map(|error| error.message().contains(key));
+                assert_eq!(names_key, is_refused.then_some(true), "{key}");
+            }
+        }
+    }
+    cluster.stop().await;
+}

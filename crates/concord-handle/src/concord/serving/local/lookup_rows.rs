@@ -3,7 +3,7 @@
 use concord_auth::Read;
 use concord_core::expr::Arithmetic;
 use concord_core::index::IndexName;
-use concord_core::key::KeyRange;
+use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadPlan;
 use concord_core::txn::Keys;
 use concord_core::txn::extension::IndexRules;
@@ -29,7 +29,7 @@ impl Local {
         cursor: Option<IndexCursor>,
     ) -> Result<(IndexRules, LookupPage), Error> {
         let deadline = tokio::time::Instant::now() + plan.timeout;
-        let whole = [Keys::Range(keys.clone())];
+        let whole = [keys_of(&keys)];
         let seen = self.view(whole, |whole| Read::Whole(whole), &plan).await?;
         let rules = rules(&seen, &request.name, &keys)?;
         room::enter(limits::PAGE_ROOM_BYTES).await?;
@@ -68,6 +68,16 @@ impl Local {
         let seen = self.view(whole, |whole| Read::Whole(whole), &plan).await?;
         Ok(rules(&seen, &name, &keys)?.arithmetic() == Arithmetic::Mixed)
     }
+}
+
+/// Returns a range with a single key as that key. A pattern such as `a*b` grants nothing over a range, but can match a key.
+fn keys_of(range: &KeyRange) -> Keys {
+    if range.end().and_then(|end| end.strip_suffix(b"\0")) == Some(range.start())
+        && let Ok(key) = Key::long_copy_of(range.start())
+    {
+        return Keys::One(key);
+    }
+    Keys::Range(range.clone())
 }
 
 fn rules(seen: &AuthorizedView, name: &IndexName, keys: &KeyRange) -> Result<IndexRules, Error> {

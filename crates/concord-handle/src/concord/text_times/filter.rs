@@ -1,0 +1,301 @@
+//! Checks the fields that an expression compares with a `Time`: in a query, a watch, or the condition of a write.
+//!
+//! The evaluation cannot notice the mistake. An index passes over the text when it answers the comparison, and the meaning
+//! of an expression in a write is frozen. So the handle asks for such text with a query of its own.
+
+use bytes::Bytes;
+use concord_core::expr::{Binary, Expr, Expression, Literal, Scope, Variable};
+use concord_core::ids::Timestamp;
+use concord_core::index::Extractor;
+use concord_core::key::Key;
+use concord_core::options::ReadPlan;
+use concord_core::txn::Keys;
+use concord_query::query::{Found, Output};
+use concord_query::watch::Selector;
+
+use super::{Declared, Subject, cannot_tell, probe_once, refusal};
+use crate::concord::ensure_index::path_of;
+use crate::concord::query::Step;
+use crate::concord::{Concord, Operation, call};
+use crate::error::{Error, ErrorKind};
+use crate::shape::RowType;
+
+/// The constant that stands for a `Time` in the filters that [`compared_fields`] gets.
+pub(in crate::concord) const TIME_CONSTANT: &str = r#"b"table::Time""#;
+const TIME_BYTES: &[u8] = b"table::Time";
+/// The most records that a probe reads.
+const PROBE_RECORDS_MAX: u64 = 10_000;
+/// A probe that has read this many records is not repeated, even if none of them had a time.
+const COSTLY_RECORDS_MIN: u64 = 1_000;
+
+/// A field that an expression compares with a `Time`, and of which no type says what it holds.
+#[derive(Clone, Debug)]
+pub struct ComparedField {
+    field: Expr,
+    /// The conditions without a `Time` that a record must also meet. Text in other records does no harm.
+    others: Vec<Expr>,
+    rows: Rows,
+}
+
+/// The records on which an expression is evaluated.
+#[derive(Clone, Debug)]
+pub(in crate::concord) enum Rows {
+    /// That of a conditional write. The error of a false condition contains it.
+    Written,
+    One(Key),
+    /// Those that the steps of a query select.
+    Many(Vec<Step>),
+}
+
+impl Rows {
+    pub(in crate::concord) fn of_keys(keys: &Keys) -> Self {
+        match keys {
+            Keys::One(key) => Self::One(key.clone()),
+            Keys::Range(range) => Self::Many(vec![Step::Within(range.clone())]),
+        }
+    }
+
+    pub(in crate::concord) fn of_selector(selector: &Selector) -> Self {
+        let step = match selector {
+            Selector::Key(key) => return Self::One(key.clone()),
+            Selector::Prefix(prefix) => Step::Prefix(prefix.clone()),
+            Selector::Range(range) => Step::Within(range.clone()),
+            Selector::Glob(glob) => Step::Glob(String::from_utf8_lossy(glob.source()).into_owned()),
+            Selector::Pattern(pattern) => Step::Pattern(pattern.text().to_owned()),
+        };
+        Self::Many(vec![step])
+    }
+
+    pub(in crate::concord) fn of_query(steps: &[Step]) -> Self {
+        let selects = |step: &&Step| match step {
+            Step::Prefix(_)
+            | Step::Suffix(_)
+            | Step::Contains(_)
+            | Step::Glob(_)
+            | Step::Pattern(_)
+            | Step::Range(..)
+            | Step::Within(_)
+            | Step::ReadJson(_) => true,
+            Step::Filter(_)
+            | Step::OrderBy(_)
+            | Step::Descending
+            | Step::Offset(_)
+            | Step::Limit(_)
+            | Step::Select(..)
+            | Step::MaxScanned(_)
+            | Step::Bind(..) => false,
+        };
+        Self::Many(steps.iter().filter(selects).cloned().collect())
+    }
+}
+
+/// Returns the fields that filters compare with [`TIME_CONSTANT`], without those that the type decides. Fails if the type
+/// stores one as text.
+pub(in crate::concord) fn compared_fields(
+    filters: &[Expression],
+    row: Option<&RowType>,
+    rows: &Rows,
+) -> Result<Vec<ComparedField>, Error> {
+    let conditions = filters.iter().flat_map(|filter| conjuncts(filter.root()));
+    let (with_time, others): (Vec<&Expr>, Vec<&Expr>) = conditions.partition(|part| mentions_time(part));
+    let mut compared: Vec<ComparedField> = Vec::new();
+    for field in with_time.into_iter().flat_map(fields_beside_time) {
+        let declared = Declared::at(row, path_of(field).as_deref());
+        if declared == Declared::Text {
+            return Err(refusal(&name_of(field)));
+        }
+        if declared == Declared::Unknown && compared.iter().all(|known| known.field != *field) {
+            compared.push(ComparedField {
+                field: field.clone(),
+                others: others.iter().copied().cloned().collect(),
+                rows: rows.clone(),
+            });
+        }
+    }
+    Ok(compared)
+}
+
+/// Runs an operation unless one of these fields has a time as text.
+pub(in crate::concord) fn after_check<'a, T: Send + 'a>(
+    concord: &'a Concord,
+    plan: ReadPlan,
+    fields: Vec<ComparedField>,
+    operation: Operation<'a, Result<T, Error>>,
+) -> Operation<'a, Result<T, Error>> {
+    if fields.is_empty() {
+        return operation;
+    }
+    Operation::waiting(async move {
+        for field in &fields {
+            field.check(concord, plan).await?;
+        }
+        operation.await.map_err(|error| {
+            let cause = fields.iter().find_map(|field| field.cause_of(&error));
+            cause.unwrap_or(error)
+        })
+    })
+}
+
+impl ComparedField {
+    async fn check(&self, concord: &Concord, plan: ReadPlan) -> Result<(), Error> {
+        match &self.rows {
+            Rows::Written => Ok(()),
+            Rows::One(key) => {
+                let key = Bytes::copy_from_slice(key.as_bytes());
+                let keys = [Step::Range(key.clone(), key)];
+                self.check_matches(concord, plan, &keys).await
+            }
+            Rows::Many(keys) => {
+                let Some(texts) = steps(keys, self.is_time_text()) else {
+                    return Ok(());
+                };
+                let subject = Subject::Filter(call::encoded(&texts));
+                probe_once(concord, subject, self.probe(concord, plan, keys, texts)).await
+            }
+        }
+    }
+
+    /// Returns whether the field is settled. That must hold for other conditions too, so they only confirm a refusal.
+    async fn probe(
+        &self,
+        concord: &Concord,
+        plan: ReadPlan,
+        keys: &[Step],
+        texts: Vec<Step>,
+    ) -> Result<bool, Error> {
+        let texts = first(concord, plan, texts).await?;
+        if !texts.records.is_empty() {
+            self.check_matches(concord, plan, keys).await?;
+            return Ok(false);
+        }
+        if texts.scanned >= COSTLY_RECORDS_MIN {
+            return Ok(true);
+        }
+        let is_number = self
+            .field
+            .clone()
+            .with(Binary::GreaterOrEqual, Expr::integer(0_i64));
+        let Some(numbers) = steps(keys, is_number) else {
+            return Ok(true);
+        };
+        Ok(!first(concord, plan, numbers).await?.records.is_empty())
+    }
+
+    /// Fails if a record that meets the other conditions has a time as text.
+    async fn check_matches(&self, concord: &Concord, plan: ReadPlan, keys: &[Step]) -> Result<(), Error> {
+        let Some(matches) = steps(keys, self.is_mistaken()) else {
+            return Ok(());
+        };
+        match first(concord, plan, matches).await {
+            Ok(found) => found
+                .records
+                .first()
+                .map_or(Ok(()), |record| Err(self.refusal(&record.key))),
+            Err(error) if cannot_tell(&error) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the refusal, if the condition of a write has failed on a time as text.
+    fn cause_of(&self, error: &Error) -> Option<Error> {
+        if !matches!(self.rows, Rows::Written) || error.kind() != ErrorKind::ConditionFailed {
+            return None;
+        }
+        let record = error.current_record()?;
+        let is_mistaken = Expression::new(self.is_mistaken()).ok()?;
+        let scope = Scope::of_record(record, Timestamp::new(0));
+        is_mistaken.holds(&scope).then(|| self.refusal(&record.key))
+    }
+
+    /// Returns the condition that the field is text with a digit. An index of the field can answer its first part.
+    fn is_time_text(&self) -> Expr {
+        let is_text = self.field.clone().with(Binary::GreaterOrEqual, Expr::string(""));
+        let contains = |digit: char| self.field.clone().with(Binary::Contains, Expr::string(digit));
+        Expr::All(vec![is_text, Expr::Any(('0'..='9').map(contains).collect())])
+    }
+
+    fn is_mistaken(&self) -> Expr {
+        let is_time_text = self.is_time_text();
+        let parts = conjuncts(&is_time_text).into_iter().chain(&self.others);
+        Expr::All(parts.cloned().collect())
+    }
+
+    fn refusal(&self, key: &Key) -> Error {
+        refusal(&format!("{} of {key}", name_of(&self.field)))
+    }
+}
+
+/// Returns the steps of a probe for the first of these keys that meets a condition; `None` if the condition is too large.
+fn steps(keys: &[Step], condition: Expr) -> Option<Vec<Step>> {
+    let filter = Step::Filter(Expression::new(condition).ok()?.to_string());
+    let mut steps = keys.to_vec();
+    steps.extend([filter, Step::Limit(1), Step::MaxScanned(PROBE_RECORDS_MAX)]);
+    Some(steps)
+}
+
+fn first(concord: &Concord, plan: ReadPlan, steps: Vec<Step>) -> Operation<'_, Result<Found, Error>> {
+    call::query(concord, plan, steps, Output::Keys, None, None)
+}
+
+fn name_of(field: &Expr) -> String {
+    if let Some(path) = path_of(field) {
+        return format!("`{}`", Extractor::Path(path));
+    }
+    Expression::new(field.clone()).map_or_else(|_| "a field".to_owned(), |field| format!("`{field}`"))
+}
+
+fn conjuncts(filter: &Expr) -> Vec<&Expr> {
+    let Expr::All(parts) = filter else {
+        return vec![filter];
+    };
+    parts.iter().flat_map(conjuncts).collect()
+}
+
+/// Returns the fields that are one operand of an operation, while the other one is a time.
+fn fields_beside_time(expression: &Expr) -> Vec<&Expr> {
+    let mut fields: Vec<&Expr> = operands(expression)
+        .into_iter()
+        .flat_map(fields_beside_time)
+        .collect();
+    if let Expr::Binary(_, left, right) = expression {
+        for (one, other) in [(left, right), (right, left)] {
+            if terms(other).into_iter().any(is_time) {
+                fields.extend(terms(one).into_iter().filter(|term| is_field(term)));
+            }
+        }
+    }
+    fields
+}
+
+/// Returns the items of a list, the terms of a sum, or else the operand itself.
+fn terms(operand: &Expr) -> Vec<&Expr> {
+    if let Expr::List(_) | Expr::Binary(Binary::Add | Binary::Subtract, ..) = operand {
+        return operands(operand).into_iter().flat_map(terms).collect();
+    }
+    vec![operand]
+}
+
+fn is_field(term: &Expr) -> bool {
+    matches!(
+        term,
+        Expr::Index(..) | Expr::Variable(Variable::Value | Variable::Json)
+    ) && !mentions_time(term)
+}
+
+fn is_time(term: &Expr) -> bool {
+    matches!(term, Expr::Literal(Literal::Bytes(bytes)) if bytes == TIME_BYTES)
+}
+
+fn mentions_time(expression: &Expr) -> bool {
+    is_time(expression) || operands(expression).into_iter().any(mentions_time)
+}
+
+fn operands(expression: &Expr) -> Vec<&Expr> {
+    match expression {
+        Expr::Literal(_) | Expr::Variable(_) => Vec::new(),
+        Expr::List(parts) | Expr::All(parts) | Expr::Any(parts) => parts.iter().collect(),
+        Expr::Unary(_, operand) => vec![operand],
+        Expr::Index(left, right) | Expr::Has(left, right) | Expr::Binary(_, left, right) => vec![left, right],
+        Expr::Conditional(parts) => parts.iter().collect(),
+    }
+}
