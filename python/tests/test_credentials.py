@@ -149,11 +149,19 @@ def test_an_emptied_token_file_leaves_the_last_token_in_use(relay, tmp_path):
 def test_a_token_file_is_read_as_the_command_line_reads_it(relay, tmp_path, encoding):
     file = tmp_path / "token"
     texts = ["abc\r\n", "\ufeffabc\r\n", '"abc"\n', "\ufeff' \"abc\"'", "\u200b\u201cabc\u201d\u00a0"]
-    for saved in [text if encoding == "utf-8" or text[0] < "\x80" else f"\ufeff{text}" for text in texts]:
+    for saved in [text if encoding == "utf-8" else f"\ufeff{text}" for text in texts]:
         file.write_bytes(saved.encode(encoding))
         with concord_kv.connect(relay.url, token_file=file, timeout=PATIENCE) as db:
             db.put("n", 1)
     assert [headers["authorization"] for headers in relay.writes] == ["Bearer abc"] * len(texts)
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32", "latin-1"])
+def test_a_token_file_in_another_encoding_is_named(tmp_path, encoding):
+    file = tmp_path / "token"
+    file.write_bytes(("secret\xa0" if encoding == "latin-1" else "secret").encode(encoding))
+    with pytest.raises(concord_kv.OpenError, match=r"byte order mark.*save it as UTF-8"):
+        concord_kv.connect("localhost:1", token_file=file)
 
 
 WRONG_TOKENS = [None, b"", b" \n", b'""', b"secret secret", b"secret\xff", b"secret" * 5000]

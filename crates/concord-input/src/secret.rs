@@ -13,7 +13,7 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
-use crate::text::{TextFile, read_bytes};
+use crate::text::{TextFile, checked, converted, read_bytes};
 use crate::value::{Origin, clean, is_invisible, name_of, quoted};
 
 /// Reads a credential from a file. Blocks.
@@ -33,10 +33,13 @@ pub fn read_credential(path: &Path) -> io::Result<Zeroizing<String>> {
 /// Those of [`TextFile::read`].
 pub fn read_shared(path: &Path) -> io::Result<Zeroizing<String>> {
     let bytes = read_bytes(File::open(path)?)?;
-    let text = match str::from_utf8(&bytes) {
-        // With its byte order mark, which a running cluster counts.
-        Ok(text) => Zeroizing::new(text.to_owned()),
-        Err(_) => TextFile::decode(&bytes)?.text,
+    let utf8 = Zeroizing::new(converted(&bytes).into_owned());
+    let text = match (str::from_utf8(&bytes), str::from_utf8(&utf8)) {
+        // With its byte order mark and its zero bytes, which a running cluster counts.
+        (Ok(text), _) => text,
+        // Zeros count in UTF-16 too. One at the start is the rest of the mark of UTF-32.
+        (Err(_), Ok(text)) if !text.starts_with('\0') => text,
+        (Err(_), _) => checked(&utf8)?,
     };
     Ok(Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned()))
 }
@@ -90,5 +93,44 @@ mod tests {
             "ends with a comment"
         );
         assert_eq!(oddity("abc # d", Origin::Other), None);
+    }
+
+    /// Peers and old audit logs depend on exactly these bytes.
+    #[test]
+    fn a_shared_secret_keeps_its_bytes_in_every_encoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (saved, shared) in [
+            (&b"\xef\xbb\xbfa\xc3\xbc\r\n"[..], "\u{feff}aü"),
+            (b"\xff\xfea\0\xfc\0\r\0\n\0", "aü"),
+            (b"\xfe\xff\0a\0\xfc\0\r\0\n", "aü"),
+            (b"\xff\xfe\xff\xfea\0", "\u{feff}a"),
+            (b"\xff\xfea\0\0\0", "a\0"),
+            (b"a\0b\0\r\0\n\0", "a\0b\0\r\0\n\0"),
+            (b"\0a\0b\0\r\0\n", "\0a\0b\0\r\0"),
+        ] {
+            std::fs::write(file.path(), saved).unwrap();
+            assert_eq!(*read_shared(file.path()).unwrap(), shared);
+        }
+    }
+
+    #[test]
+    fn a_secret_in_another_encoding_is_an_error_and_never_another_secret() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for saved in [
+            &b"a\0b\0\xfc\0"[..],
+            b"\xff\xfe\0\0a\0\0\0",
+            b"\0\0\xfe\xff\0\0\0a",
+            b"\xff\xfea\0\x00\xd8",
+            b"ab\xfc",
+        ] {
+            std::fs::write(file.path(), saved).unwrap();
+            for read in [read_shared, read_credential] {
+                let error = read(file.path()).unwrap_err().to_string();
+                assert!(error.ends_with("save the text as UTF-8"), "{error}");
+            }
+        }
+        std::fs::write(file.path(), b"a\0b\0").unwrap();
+        let error = read_credential(file.path()).unwrap_err().to_string();
+        assert!(error.contains("UTF-16 without a byte order mark"), "{error}");
     }
 }

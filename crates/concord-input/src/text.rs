@@ -1,113 +1,94 @@
-//! Turns bytes into text. Text is UTF-8 or UTF-16, with or without a byte order mark.
+//! Turns bytes into text. Text is UTF-8, or UTF-16 that starts with a byte order mark.
 //!
-//! Other encodings cannot be told apart, so they are an error that names the line.
+//! Any other encoding is an error that names the line. So is a zero byte: without that rule, UTF-16 without a mark would
+//! pass as UTF-8, and UTF-32 as UTF-16.
 
 use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use zeroize::Zeroizing;
 
 use crate::limits::FILE_BYTES_MAX;
 
+/// Why text cannot have a zero byte, for a message that has named its line.
+pub const ZERO_BYTE: &str =
+    "the text has a zero byte, like UTF-16 without a byte order mark or UTF-32: save the text as UTF-8";
+const MALFORMED: &str = "this character is neither UTF-8 nor UTF-16: save the text as UTF-8";
+
 /// Stands for a part of UTF-16 that is invalid. It is never valid in UTF-8, so [`checked`] reports its place.
 const INVALID: u8 = 0xff;
-/// The number of bytes that [`Encoding::of`] needs.
-const HEAD_BYTES: u64 = 4;
+/// The length of the longest byte order mark.
+const MARK_BYTES_MAX: u64 = 3;
 /// The number of bytes that a [`TextReader`] converts at once.
 const PIECE_BYTES: usize = 64 << 10;
-
-/// How a text is saved.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Encoding {
-    units: Units,
-    /// The length of the byte order mark, 0 without one.
-    mark_bytes: usize,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Units {
-    Utf8,
-    Utf16Little,
-    Utf16Big,
-}
-
-impl Encoding {
-    /// Returns the encoding of a text that starts with these bytes.
-    pub const fn of(head: &[u8]) -> Self {
-        let (units, mark_bytes) = match head {
-            [0xef, 0xbb, 0xbf, ..] => (Units::Utf8, 3),
-            // UTF-32, which must not pass as UTF-16.
-            [0xff, 0xfe, 0, 0, ..] => (Units::Utf8, 0),
-            [0xff, 0xfe, ..] => (Units::Utf16Little, 2),
-            [0xfe, 0xff, ..] => (Units::Utf16Big, 2),
-            [1..=0x7f, 0, 1..=0x7f, 0, ..] => (Units::Utf16Little, 0),
-            [0, 1..=0x7f, 0, 1..=0x7f, ..] => (Units::Utf16Big, 0),
-            _ => (Units::Utf8, 0),
-        };
-        Self { units, mark_bytes }
-    }
-
-    /// Returns a text in this encoding, so that a program can change a file and keep its form.
-    pub fn encode(self, text: &str) -> Vec<u8> {
-        let mark = if self.mark_bytes > 0 { "\u{feff}" } else { "" };
-        let text = format!("{mark}{text}");
-        match self.units {
-            Units::Utf8 => text.into_bytes(),
-            Units::Utf16Little => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            Units::Utf16Big => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        }
-    }
-
-    /// Appends `bytes` to `out` as UTF-8. Returns how many it has used: a character may continue in later bytes.
-    fn convert(self, bytes: &[u8], out: &mut Vec<u8>) -> usize {
-        let unit = match self.units {
-            Units::Utf8 => {
-                out.extend_from_slice(bytes);
-                return bytes.len();
-            }
-            Units::Utf16Little => u16::from_le_bytes,
-            Units::Utf16Big => u16::from_be_bytes,
-        };
-        let mut pairs = bytes.as_chunks().0;
-        if let Some((last, others)) = pairs.split_last()
-            && (0xd800..0xdc00).contains(&unit(*last))
-        {
-            pairs = others;
-        }
-        for decoded in char::decode_utf16(pairs.iter().copied().map(unit)) {
-            match decoded {
-                Ok(c) => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
-                Err(_) => out.push(INVALID),
-            }
-        }
-        pairs.len() * 2
-    }
-}
+/// The number of bytes that a decoder writes at once.
+const DECODED_BYTES: usize = 1 << 10;
 
 /// The place of bytes that are not text. It does not contain them, because they may be part of a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: column {column}: this character is neither UTF-8 nor UTF-16: save the text as UTF-8")]
+#[error("line {line}: column {column}: {cause}")]
 pub struct NotText {
     /// The line, counted from 1.
     pub line: usize,
     /// The character in that line, counted from 1.
     pub column: usize,
+    cause: &'static str,
+}
+
+impl NotText {
+    /// Returns the error for the byte that follows `before`.
+    fn after(before: &[u8], cause: &'static str) -> Self {
+        let lines = before.split(|byte| *byte == b'\n');
+        let last = lines.clone().next_back().unwrap_or_default();
+        Self {
+            line: lines.count(),
+            column: 1 + String::from_utf8_lossy(last).chars().count(),
+            cause,
+        }
+    }
+}
+
+impl From<NotText> for io::Error {
+    fn from(error: NotText) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
+    }
+}
+
+/// Returns the decoder that the byte order mark asks for, and the bytes behind the mark. UTF-8 needs no decoder.
+fn split_mark(bytes: &[u8]) -> (Option<Decoder>, &[u8]) {
+    let (encoding, mark_bytes) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let decoder = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
+    (decoder, bytes.split_at(mark_bytes).1)
+}
+
+/// Appends `bytes` to `out` as UTF-8. Unless they are the last ones, a character may continue in later bytes.
+fn convert(decoder: &mut Decoder, mut bytes: &[u8], is_last: bool, out: &mut Vec<u8>) {
+    let mut decoded = Zeroizing::new([0_u8; DECODED_BYTES]);
+    loop {
+        let (result, read, written) =
+            decoder.decode_to_utf8_without_replacement(bytes, decoded.as_mut_slice(), is_last);
+        out.extend_from_slice(decoded.split_at(written).0);
+        bytes = bytes.split_at(read).1;
+        match result {
+            DecoderResult::InputEmpty => return,
+            DecoderResult::OutputFull => {}
+            DecoderResult::Malformed(..) => out.push(INVALID),
+        }
+    }
 }
 
 /// Removes a byte order mark, and converts UTF-16 to UTF-8. Does not check the result: see [`checked`].
 pub fn converted(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let encoding = Encoding::of(bytes);
-    let rest = bytes.get(encoding.mark_bytes..).unwrap_or_default();
-    if encoding.units == Units::Utf8 {
+    let (decoder, rest) = split_mark(bytes);
+    let Some(mut decoder) = decoder else {
         return Cow::Borrowed(rest);
-    }
+    };
     // Large enough for any text, so that no copy of a secret stays behind when it grows.
     let mut out = Vec::with_capacity(rest.len() / 2 * 3 + 1);
-    if encoding.convert(rest, &mut out) < rest.len() {
-        out.push(INVALID);
-    }
+    convert(&mut decoder, rest, true, &mut out);
     Cow::Owned(out)
 }
 
@@ -115,15 +96,13 @@ pub fn converted(bytes: &[u8]) -> Cow<'_, [u8]> {
 ///
 /// # Errors
 ///
-/// The place of the first byte that is not UTF-8.
+/// The place of the first zero byte, or else of the first byte that is not UTF-8.
 pub fn checked(bytes: &[u8]) -> Result<&str, NotText> {
-    str::from_utf8(bytes).map_err(|_| {
-        let before = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        NotText {
-            line: 1 + before.matches('\n').count(),
-            column: 1 + before.chars().rev().take_while(|c| *c != '\n').count(),
-        }
-    })
+    if bytes.contains(&0) {
+        let before = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
+        return Err(NotText::after(before, ZERO_BYTE));
+    }
+    str::from_utf8(bytes).map_err(|error| NotText::after(bytes.split_at(error.valid_up_to()).0, MALFORMED))
 }
 
 /// Reads all bytes of a small file.
@@ -154,8 +133,6 @@ pub fn read_bytes_upto(file: impl Read, bytes_max: u64) -> io::Result<Zeroizing<
 pub struct TextFile {
     /// The text, without a byte order mark.
     pub text: Zeroizing<String>,
-    /// How it was saved.
-    pub encoding: Encoding,
 }
 
 impl TextFile {
@@ -165,16 +142,10 @@ impl TextFile {
     ///
     /// Those of [`read_bytes`], or [`io::ErrorKind::InvalidData`] with a [`NotText`].
     pub fn read(path: &Path) -> io::Result<Self> {
-        Self::decode(&read_bytes(File::open(path)?)?)
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> io::Result<Self> {
-        let utf8 = Zeroizing::new(converted(bytes).into_owned());
-        let text = checked(&utf8).map_err(|place| io::Error::new(io::ErrorKind::InvalidData, place))?;
-        Ok(Self {
-            text: Zeroizing::new(text.to_owned()),
-            encoding: Encoding::of(bytes),
-        })
+        let bytes = read_bytes(File::open(path)?)?;
+        let utf8 = Zeroizing::new(converted(&bytes).into_owned());
+        let text = Zeroizing::new(checked(&utf8)?.to_owned());
+        Ok(Self { text })
     }
 }
 
@@ -188,9 +159,9 @@ impl std::fmt::Debug for TextFile {
 #[derive(Debug)]
 pub struct TextReader<R> {
     source: R,
-    encoding: Encoding,
-    /// Bytes of the source that are not converted yet.
-    waiting: Vec<u8>,
+    decoder: Option<Decoder>,
+    /// Whether the decoder has seen the end of the source. It accepts nothing after that.
+    has_ended: bool,
     ready: io::Cursor<Vec<u8>>,
 }
 
@@ -201,25 +172,20 @@ impl<R: Read> TextReader<R> {
     ///
     /// Those of the source.
     pub fn new(mut source: R) -> io::Result<Self> {
-        let mut waiting = Vec::new();
-        source.by_ref().take(HEAD_BYTES).read_to_end(&mut waiting)?;
-        let encoding = Encoding::of(&waiting);
-        waiting.drain(..encoding.mark_bytes);
-        let mut reader = Self {
+        let mut head = Vec::new();
+        source.by_ref().take(MARK_BYTES_MAX).read_to_end(&mut head)?;
+        let (mut decoder, rest) = split_mark(&head);
+        let mut ready = Vec::new();
+        match &mut decoder {
+            Some(decoder) => convert(decoder, rest, false, &mut ready),
+            None => ready.extend_from_slice(rest),
+        }
+        Ok(Self {
             source,
-            encoding,
-            waiting,
-            ready: io::Cursor::default(),
-        };
-        reader.convert();
-        Ok(reader)
-    }
-
-    fn convert(&mut self) {
-        self.ready.set_position(0);
-        self.ready.get_mut().clear();
-        let used = self.encoding.convert(&self.waiting, self.ready.get_mut());
-        self.waiting.drain(..used);
+            decoder,
+            has_ended: false,
+            ready: io::Cursor::new(ready),
+        })
     }
 }
 
@@ -227,26 +193,19 @@ impl<R: Read> Read for TextReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             let count = self.ready.read(buffer)?;
-            if count > 0 || buffer.is_empty() {
+            if count > 0 || buffer.is_empty() || self.has_ended {
                 return Ok(count);
             }
-            if self.encoding.units == Units::Utf8 {
+            let Some(decoder) = &mut self.decoder else {
                 return self.source.read(buffer);
-            }
+            };
             let mut piece = vec![0; PIECE_BYTES];
             let count = self.source.read(&mut piece)?;
-            if count == 0 {
-                // The source may end inside a character.
-                let is_cut = !std::mem::take(&mut self.waiting).is_empty();
-                return if is_cut {
-                    [INVALID].as_slice().read(buffer)
-                } else {
-                    Ok(0)
-                };
-            }
             piece.truncate(count);
-            self.waiting.append(&mut piece);
-            self.convert();
+            self.has_ended = count == 0;
+            self.ready.set_position(0);
+            self.ready.get_mut().clear();
+            convert(decoder, &piece, self.has_ended, self.ready.get_mut());
         }
     }
 }
@@ -256,14 +215,16 @@ mod tests {
     use super::*;
 
     const TEXT: &str = "a = \"Grüße 🦀\"\r\nb = 2\n";
-    const HEADS: [&[u8]; 6] = [
-        b"a = ",
-        b"\xef\xbb\xbf",
-        b"\xff\xfe",
-        b"\xfe\xff",
-        b"a\0 \0",
-        b"\0a\0 ",
-    ];
+
+    fn in_every_encoding(text: &str) -> [Vec<u8>; 4] {
+        let marked = format!("\u{feff}{text}");
+        [
+            text.as_bytes().to_vec(),
+            marked.as_bytes().to_vec(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        ]
+    }
 
     /// Gives one byte at a time, so that every character is split.
     struct Drops<'a>(&'a [u8]);
@@ -284,40 +245,42 @@ mod tests {
     }
 
     #[test]
-    fn every_encoding_gives_the_same_text_and_can_be_written_again() {
-        for head in HEADS {
-            let saved = Encoding::of(head).encode(TEXT);
-            assert!(saved.starts_with(head));
-            let file = TextFile::decode(&saved).unwrap();
-            assert_eq!(*file.text, TEXT);
-            assert_eq!(file.encoding.encode(&file.text), saved);
-            assert_eq!(streamed(&saved), TEXT.as_bytes());
+    fn every_encoding_gives_the_same_text() {
+        let text = TEXT.repeat(DECODED_BYTES);
+        for saved in in_every_encoding(&text) {
+            assert_eq!(checked(&converted(&saved)), Ok(text.as_str()));
+            assert_eq!(streamed(&saved), text.as_bytes());
         }
     }
 
     #[test]
     fn a_stream_that_is_cut_anywhere_reads_like_a_file() {
-        for head in HEADS {
-            let saved = Encoding::of(head).encode(TEXT);
+        for saved in in_every_encoding(TEXT) {
             for end in 0..saved.len() {
-                assert_eq!(
-                    streamed(&saved[..end]),
-                    *converted(&saved[..end]),
-                    "{head:?} {end}"
-                );
+                let part = &saved[..end];
+                assert_eq!(streamed(part), *converted(part), "{part:?}");
             }
         }
     }
 
     #[test]
     fn other_bytes_are_reported_with_their_place() {
-        for (bytes, line, column) in [
-            (&b"a\n# \xc3\xa4 Gr\xfcn\n"[..], 2, 7),
-            (b"\xff\xfea\0\n\0\x00\xd8b\0", 2, 1),
-            (b"\xff\xfea\0b", 1, 2),
-            (b"\xff\xfe\0\0a\0\0\0", 1, 1),
+        for (bytes, line, column, cause) in [
+            (&b"a\n# \xc3\xa4 Gr\xfcn\n"[..], 2, 7, MALFORMED),
+            (b"\xff\xfea\0\n\0\x00\xd8b\0", 2, 1, MALFORMED),
+            (b"\xff\xfea\0b", 1, 2, MALFORMED),
+            // UTF-16 without a mark, also behind UTF-8.
+            (b"a\0b\0", 1, 2, ZERO_BYTE),
+            (b"\0a\0b", 1, 1, ZERO_BYTE),
+            (b"\xfc\0b\0", 1, 2, ZERO_BYTE),
+            (b"a\nb\0", 2, 2, ZERO_BYTE),
+            // UTF-32 with a mark.
+            (b"\xff\xfe\0\0a\0\0\0", 1, 1, ZERO_BYTE),
+            (b"\0\0\xfe\xff\0\0\0a", 1, 1, ZERO_BYTE),
         ] {
-            assert_eq!(checked(&converted(bytes)), Err(NotText { line, column }));
+            let expected = Err(NotText { line, column, cause });
+            assert_eq!(checked(&converted(bytes)), expected, "{bytes:?}");
+            assert_eq!(checked(&streamed(bytes)), expected, "{bytes:?}");
         }
     }
 

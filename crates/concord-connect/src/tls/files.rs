@@ -77,6 +77,9 @@ const LEGACY_ENCRYPTED: &[u8] = b"Proc-Type: 4,ENCRYPTED";
 /// A byte order mark, which stands inside a file if `cat` has joined several.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
+/// The first byte of a certificate, a key or a revocation list in DER.
+const DER_SEQUENCE: u8 = 0x30;
+
 /// The content of a PEM file.
 #[derive(Debug)]
 pub(super) struct PemFile {
@@ -162,6 +165,16 @@ impl PemFile {
         }
     }
 
+    /// Returns the error for a file that lacks what it should have. Its encoding may be the cause, unless it is DER.
+    fn missing(&self, reason: &str) -> TlsError {
+        let is_der = self.text.first() == Some(&DER_SEQUENCE);
+        let utf8 = Zeroizing::new(text::converted(&self.text).into_owned());
+        match text::checked(&utf8) {
+            Err(cause) if !is_der => TlsError::unfit(&self.path, format!("{reason}: {cause}")),
+            Ok(_) | Err(_) => TlsError::unfit(&self.path, reason),
+        }
+    }
+
     fn sections(&self) -> Result<Vec<Section>, TlsError> {
         let mut begins = Vec::new();
         let mut offset = 0;
@@ -196,7 +209,7 @@ impl PemFile {
             .map(|section| (section.line, CertificateDer::from(section.der)))
             .collect();
         if certificates.is_empty() {
-            return Err(TlsError::unfit(&self.path, "there is no PEM certificate in it"));
+            return Err(self.missing("there is no PEM certificate in it"));
         }
         Ok(certificates)
     }
@@ -215,7 +228,7 @@ impl PemFile {
         let read = |der| RevocationList::read(der, authorities);
         let lists: Option<Vec<_>> = lists.into_iter().map(read).collect();
         let reason = "there is no valid revocation list in it: create one as `openssl ca -gencrl` does";
-        lists.ok_or_else(|| TlsError::unfit(&self.path, reason))
+        lists.ok_or_else(|| self.missing(reason))
     }
 
     /// Returns the private key.
@@ -225,13 +238,10 @@ impl PemFile {
         });
         let Some((_, key)) = keys.next() else {
             let encrypted = contains(&self.text, b"ENCRYPTED");
-            return Err(TlsError::unfit(
-                &self.path,
-                match encrypted {
-                    true => ENCRYPTED_KEY,
-                    false => "there is no PEM private key in it",
-                },
-            ));
+            return Err(self.missing(match encrypted {
+                true => ENCRYPTED_KEY,
+                false => "there is no PEM private key in it",
+            }));
         };
         match keys.next() {
             Some((line, _)) => Err(self.malformed(line, "this is a second private key")),

@@ -89,7 +89,6 @@ fn decode(line: &str) -> Result<Zeroizing<Key>, String> {
 #[cfg(test)]
 mod tests {
     use base64::engine::general_purpose::STANDARD;
-    use concord_input::text::Encoding;
 
     use super::*;
 
@@ -112,8 +111,14 @@ mod tests {
             format!("# since May\n\"{one}\"\n{two} # the old one\n"),
             format!("{}\n\u{feff}{two}\n", one.trim_end_matches('=')),
         ] {
-            for head in [&b"text"[..], b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"] {
-                let keys = saved(&Encoding::of(head).encode(&text)).unwrap();
+            let marked = format!("\u{feff}{text}");
+            for bytes in [
+                text.as_bytes().to_vec(),
+                marked.as_bytes().to_vec(),
+                marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            ] {
+                let keys = saved(&bytes).unwrap();
                 assert_eq!(keys.ids(), EncryptionKeys::new(&KEYS).ids(), "{text:?}");
             }
         }
@@ -140,6 +145,12 @@ mod tests {
             assert!(saved(empty.as_bytes()).unwrap_err().contains("has no key."));
         }
         assert!(saved(&KEYS[0]).unwrap_err().contains("neither UTF-8 nor UTF-16"));
+        let unmarked: Vec<u8> = key.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert!(
+            saved(&unmarked)
+                .unwrap_err()
+                .contains("without a byte order mark")
+        );
     }
 
     #[test]

@@ -13,6 +13,12 @@ use axum::response::IntoResponse as _;
 use crate::cli::{fails, ok, stderr, stdout};
 use crate::process::{Cluster, Node, concord, eventually, ready, run, run_with_input};
 
+/// Returns a text as Windows PowerShell saves it.
+fn utf16(text: &str) -> Vec<u8> {
+    let marked = format!("\u{feff}{text}");
+    marked.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
 #[track_caller]
 fn succeeded(output: Output) -> Output {
     assert!(output.status.success(), "{}", stderr(&output));
@@ -156,13 +162,12 @@ async fn many_keys_are_imported_and_deleted_in_steps() {
     let output = run_with_input(node, &["import", "-"], &latin);
     failed_with(&output, 4, "line 10002: column 23");
     failed_with(&output, 4, "wrote 10000 records; continue with --from-line 10001");
-    let utf16 = concord_input::text::Encoding::of(b"\xff\xfe");
     succeeded(run_with_input(
         node,
         &["put-many", "-"],
-        &utf16.encode("[{\"key\":\"n\",\"value\":1}]"),
+        &utf16("[{\"key\":\"n\",\"value\":1}]"),
     ));
-    let txn = utf16.encode(r#"{"success":[{"put":{"key":"other","value":1}}]}"#);
+    let txn = utf16(r#"{"success":[{"put":{"key":"other","value":1}}]}"#);
     succeeded(run_with_input(node, &["txn", "--file", "-"], &txn));
 
     let delete = ["query", "--prefix", "n", "--delete", "--timeout", "60s"];
@@ -213,7 +218,7 @@ async fn an_import_passes_the_size_limit_of_a_gateway() {
 }
 
 #[test]
-fn context_use_changes_the_name_and_nothing_else() {
+fn context_use_changes_only_the_name_and_writes_utf_8() {
     let dir = tempfile::tempdir().unwrap();
     let (link, target) = (dir.path().join("contexts.toml"), dir.path().join("kept.toml"));
     symlink(&target, &link).unwrap();
@@ -226,15 +231,15 @@ fn context_use_changes_the_name_and_nothing_else() {
             .output()
             .unwrap()
     };
-    for head in [&b"\xef\xbb\xbf"[..], b"\xff\xfe"] {
-        let saved = |first: &str| concord_input::text::Encoding::of(head).encode(&format!("{first}{rest}"));
-        for (before, after) in [
-            ("current='dev'  # mine\r\n", "current=\"prod\"  # mine\r\n"),
-            ("", "current = \"prod\"\r\n"),
-        ] {
-            fs::write(&target, saved(before)).unwrap();
+    for (before, after) in [
+        ("current='dev'  # mine\r\n", "current=\"prod\"  # mine\r\n"),
+        ("", "current = \"prod\"\r\n"),
+    ] {
+        let text = format!("{before}{rest}");
+        for saved in [format!("\u{feff}{text}").into_bytes(), utf16(&text)] {
+            fs::write(&target, saved).unwrap();
             succeeded(concord(&["context", "use", "prod"]));
-            assert_eq!(fs::read(&target).unwrap(), saved(after));
+            assert_eq!(fs::read_to_string(&target).unwrap(), format!("{after}{rest}"));
             assert!(link.is_symlink());
         }
     }

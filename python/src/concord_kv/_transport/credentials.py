@@ -1,5 +1,6 @@
 """Certificates and token files. Their paths are resolved once, and their files can be replaced at any time."""
 
+import codecs
 import os
 import re
 import ssl
@@ -32,13 +33,15 @@ def check_token(token: str) -> str:
 
 
 def _decoded(content: bytes) -> str:
-    """Reads UTF-8 or UTF-16, with or without a byte order mark, as the command line does."""
-    encoding = "utf-8"
-    if re.match(rb"\xff\xfe(?!\0\0)|([\x01-\x7f]\0){2}", content):
-        encoding = "utf-16-le"
-    elif re.match(rb"\xfe\xff|(\0[\x01-\x7f]){2}", content):
-        encoding = "utf-16-be"
-    return content.decode(encoding, errors="replace")
+    """Reads UTF-8, or UTF-16 with a byte order mark, as the command line does. No error quotes the content."""
+    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8"
+    try:
+        decoded = content.decode(encoding)
+    except UnicodeDecodeError:
+        raise UnicodeError("is neither UTF-8 nor UTF-16 with a byte order mark") from None
+    if "\0" in decoded:
+        raise UnicodeError("has a zero byte, like UTF-16 without a byte order mark or UTF-32")
+    return decoded
 
 
 def _cleaned(saved: str) -> str:
@@ -71,12 +74,15 @@ class TokenFile:
                 content = file.read(_TOKEN_BYTES_MAX + 1)
         except OSError as error:
             raise OpenError("open_failed", f"cannot read the token file {self._path}: {error.strerror}") from error
+        reason = "must contain one token and nothing else"
         if len(content) <= _TOKEN_BYTES_MAX:
             try:
                 return check_token(_cleaned(_decoded(content)))
+            except UnicodeError as error:
+                reason = f"{error}: save it as UTF-8"
             except ValueError:
                 pass
-        raise OpenError("open_failed", f"the token file {self._path} must contain one token and nothing else")
+        raise OpenError("open_failed", f"the token file {self._path} {reason}")
 
 
 class Tls:

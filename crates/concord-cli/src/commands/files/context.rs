@@ -8,7 +8,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use concord_input::path;
-use concord_input::text::{Encoding, TextFile};
+use concord_input::text::TextFile;
 use concord_input::value::{Origin, clean};
 use concord_query::duration;
 use concord_remote::http::shares_credentials;
@@ -234,11 +234,11 @@ impl File {
         resolved.map_err(|error| self.wrong(format!("`{name}` {error}")))
     }
 
-    fn text(&self) -> Result<(String, Encoding), CliError> {
+    fn text(&self) -> Result<String, CliError> {
         match TextFile::read(&self.path) {
-            Ok(file) => Ok((file.text.to_string(), file.encoding)),
+            Ok(file) => Ok(file.text.to_string()),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound && !self.is_required => {
-                Ok((String::new(), Encoding::of(&[])))
+                Ok(String::new())
             }
             Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => Err(self.wrong(error)),
             Err(error) => Err(CliError::io(
@@ -249,7 +249,7 @@ impl File {
     }
 
     fn read(&self) -> Result<Contexts, CliError> {
-        self.parse(&self.text()?.0)
+        self.parse(&self.text()?)
     }
 
     fn parse(&self, text: &str) -> Result<Contexts, CliError> {
@@ -270,9 +270,9 @@ impl File {
         self.wrong(format!("there is no context `{name}`; known contexts: {known}"))
     }
 
-    /// Changes only the name of the current context, and keeps every other byte of the file.
+    /// Changes only the name of the current context, and keeps every other character. The file becomes UTF-8.
     fn make_current(&self, name: &str) -> Result<(), CliError> {
-        let (mut text, encoding) = self.text()?;
+        let mut text = self.text()?;
         let contexts = self.parse(&text)?;
         if !contexts.contexts.contains_key(name) {
             return Err(self.no_such(name, &contexts));
@@ -288,7 +288,7 @@ impl File {
         if self.parse(&text)?.current() != Some(name) {
             return Err(self.wrong("cannot change the current context: set `current` in this file"));
         }
-        self.replace(&encoding.encode(&text))
+        self.replace(text.as_bytes())
     }
 
     fn replace(&self, bytes: &[u8]) -> Result<(), CliError> {

@@ -109,7 +109,11 @@ fn an_authority_gives_its_name_and_a_key_in_pkcs_8_also_from_utf_16() {
     for pair in [RSA, EC] {
         let files = files_of(pair, pair.0);
         let TlsSettings { certificate, key, .. } = &files.settings;
-        fs::write(key, concord_input::text::Encoding::of(b"\xff\xfe").encode(pair.1)).unwrap();
+        let unmarked: Vec<u8> = pair.1.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        fs::write(key, &unmarked).unwrap();
+        let error = Authority::read(certificate, key).err().unwrap().to_string();
+        assert!(error.contains("UTF-16 without a byte order mark"), "{error}");
+        fs::write(key, [b"\xff\xfe".as_slice(), &unmarked].concat()).unwrap();
         let authority = Authority::read(certificate, key).unwrap();
         assert!(KeyPair::try_from(authority.key.as_slice()).is_ok());
         assert_eq!(authority.key_identifier.unwrap().len(), 20);

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use concord_input::text::ZERO_BYTE;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
@@ -170,7 +171,7 @@ impl MissingFlags {
 pub(super) fn form_of(sample: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(sample);
     if text.contains('\0') {
-        return Some("this is neither UTF-8 nor UTF-16 text".to_owned());
+        return Some(ZERO_BYTE.to_owned());
     }
     let is_json =
         |line: &str| line.trim_start().starts_with('{') || line.trim() == "[" || line.starts_with("[{");

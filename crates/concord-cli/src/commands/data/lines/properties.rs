@@ -17,11 +17,6 @@ pub(super) fn records(text: &str) -> Result<Parsed, String> {
     let mut joined = String::new();
     let mut start = 1;
     for (number, line) in (1_usize..).zip(text.lines()) {
-        if line.contains('\0') {
-            return Err(format!(
-                "line {number}: the line has a zero byte: save the text as UTF-8"
-            ));
-        }
         // A byte order mark stands inside the text if `cat` has joined files.
         let line = line.trim_start_matches('\u{feff}').trim_start_matches(BLANKS);
         if joined.is_empty() {

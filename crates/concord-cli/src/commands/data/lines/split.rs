@@ -156,7 +156,8 @@ impl Split {
         if !is_wanted {
             return Ok(None);
         }
-        if matches!(end, End::Cut) && self.peek()?.is_none() {
+        // Zero bytes can hide the end of a record. The check of the text names them.
+        if matches!(end, End::Cut) && !bytes.contains(&0) && self.peek()?.is_none() {
             return Err(invalid(format!(
                 "{place}: the record has no end, so the input is incomplete: if an export wrote it, run that again"
             )));

@@ -1,6 +1,5 @@
 //! Tests the forms of records, and the messages about them.
 
-use concord_input::text::Encoding;
 use serde_json::{Value, json};
 
 use super::*;
@@ -8,6 +7,16 @@ use crate::args::{InputArgs, InputFormat};
 
 mod formats;
 mod settings;
+
+fn in_every_encoding(text: &str) -> [Vec<u8>; 4] {
+    let marked = format!("\u{feff}{text}");
+    [
+        text.as_bytes().to_vec(),
+        marked.as_bytes().to_vec(),
+        marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    ]
+}
 
 fn read(bytes: &[u8], from_line: usize) -> Result<Lines, String> {
     let mut records = Records::of(
@@ -108,8 +117,8 @@ fn lines_arrays_and_pages_give_the_same_records_in_every_encoding() {
         format!("{page}\n"),
         format!("{page:#}"),
     ] {
-        for head in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"] {
-            assert_eq!(values(&Encoding::of(head).encode(&text), 1), all, "{text}");
+        for saved in in_every_encoding(&text) {
+            assert_eq!(values(&saved, 1), all, "{text}");
         }
     }
 }

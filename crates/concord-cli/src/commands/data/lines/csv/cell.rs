@@ -1,5 +1,7 @@
 //! Makes text of one cell. Programs agree on the quotes of CSV, but write a table with tabs in three ways.
 
+use concord_input::text::ZERO_BYTE;
+
 const QUOTES_NOTE: &str = "the quotes around a cell are removed: if they belong to the value, use `--format \
      tsv-plain` for SQLite, or `tsv-escaped` for PostgreSQL, MySQL and jq; `tsv-quoted` removes them too";
 const BACKSLASH_NOTE: &str = "a backslash is stored as it is: if it starts an escape of PostgreSQL, MySQL or jq, use \
@@ -43,6 +45,9 @@ impl Cell {
         separator: u8,
     ) -> Result<(String, Option<&'static str>), String> {
         let Self { written, parsed } = self;
+        if parsed.contains(&0) {
+            return Err(ZERO_BYTE.to_owned());
+        }
         let text = String::from_utf8(parsed)
             .map_err(|_| "a character is neither UTF-8 nor UTF-16: save the table as CSV in UTF-8")?;
         let is_guess = match dialect {

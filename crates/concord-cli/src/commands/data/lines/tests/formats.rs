@@ -41,8 +41,8 @@ fn stored_with(
 #[track_caller]
 pub(super) fn check_in_every_encoding(format: InputFormat, text: &str, expected: &Value) {
     for text in [text, text.trim_end(), &text.replace('\n', "\r\n")] {
-        for head in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe"] {
-            let found = stored(format, &Encoding::of(head).encode(text), 1);
+        for saved in in_every_encoding(text) {
+            let found = stored(format, &saved, 1);
             assert_eq!(found.as_ref(), Ok(expected), "{text}");
         }
     }
@@ -299,4 +299,41 @@ fn every_format_continues_from_a_line() {
             "{text}"
         );
     }
+}
+
+#[test]
+fn utf_16_without_a_mark_and_utf_32_are_named_in_every_format() {
+    for (format, text) in [
+        (InputFormat::Json, "{\"key\":\"a\",\"value\":1}\n"),
+        (InputFormat::Json, "{\"key\":\"a\",\"value\":\"\\\"\"}"),
+        (InputFormat::Json, "[{\"key\":\"a\",\"value\":1}]"),
+        (Csv, "key,value\na,1\n"),
+        (TsvPlain, "key\tvalue\na\t1\n"),
+        (Env, "A=1\n"),
+        (Toml, "a = 1\n"),
+        (Object, "{\"a\":1}"),
+        (InputFormat::Yaml, "a: 1\n"),
+        (InputFormat::Properties, "a=1\n"),
+    ] {
+        let utf32 = "\u{feff}".chars().chain(text.chars()).map(u32::from);
+        let encodings: [Vec<u8>; 4] = [
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            utf32.clone().flat_map(u32::to_le_bytes).collect(),
+            utf32.flat_map(u32::to_be_bytes).collect(),
+        ];
+        for saved in encodings {
+            let error = stored(format, &saved, 1).unwrap_err();
+            assert!(error.starts_with("line 1:"), "{text}: {error}");
+            assert!(
+                error.contains("UTF-16 without a byte order mark"),
+                "{text}: {error}"
+            );
+        }
+    }
+    let appended = stored(Csv, b"key,value\na\0,\x001\0", 1).unwrap_err();
+    assert!(
+        appended.starts_with("line 2: the text has a zero byte"),
+        "{appended}"
+    );
 }
