@@ -37,21 +37,9 @@ impl Hash {
 
     fn of(bytes: [u8; 32]) -> Self {
         let mut text = [b'0'; HASH_CHARS];
-        for (pair, byte) in text.chunks_exact_mut(2).zip(bytes) {
-            pair.copy_from_slice(&hex_digits(byte));
-        }
+        const_hex::encode_to_slice(bytes, &mut text).expect("a hash has two digits for each byte");
         Self(text)
     }
-}
-
-/// Returns a byte as two lower-case hexadecimal digits.
-pub(super) const fn hex_digits(byte: u8) -> [u8; 2] {
-    [hex_digit(byte >> 4), hex_digit(byte & 15)]
-}
-
-/// Works without a lookup table, so that the compiler can process many digits at once.
-const fn hex_digit(half: u8) -> u8 {
-    half + if half < 10 { b'0' } else { b'a' - 10 }
 }
 
 impl fmt::Debug for Hash {

@@ -12,7 +12,7 @@
 use concord_auth::Place;
 
 use super::body::Event;
-use super::chain::{HASH_CHARS, Hash, Keys, NameHash, Seal, hex_digits};
+use super::chain::{HASH_CHARS, Hash, Keys, NameHash, Seal};
 use super::time::{Moment, Stamp};
 use crate::limits::{AUDIT_BOUND_BYTES_MAX, AUDIT_NUMBER_MAX};
 use concord_core::error::Detail;
@@ -165,9 +165,10 @@ impl Fields<'_> {
     pub(super) fn hex(&mut self, name: &str, bytes: &[u8]) {
         self.name(name);
         self.out.push(b'"');
-        for byte in bytes {
-            self.out.extend_from_slice(&hex_digits(*byte));
-        }
+        let start = self.out.len();
+        self.out.resize(start + 2 * bytes.len(), 0);
+        let digits = self.out.split_at_mut(start).1;
+        const_hex::encode_to_slice(bytes, digits).expect("there are two digits for each byte");
         self.out.push(b'"');
     }
 

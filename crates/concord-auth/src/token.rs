@@ -180,24 +180,19 @@ impl TokenId {
     ///
     /// If the text is not 24 hexadecimal digits.
     pub fn parse(text: &str) -> Result<Self, InvalidTokenId> {
-        let mut id = [0; Self::BYTES];
-        let mut digits = text.chars().map(|digit| digit.to_digit(16));
-        for byte in &mut id {
-            let (Some(Some(high)), Some(Some(low))) = (digits.next(), digits.next()) else {
-                return Err(InvalidTokenId);
-            };
-            *byte = u8::try_from(high << 4 | low).map_err(|_| InvalidTokenId)?;
+        // The library would skip a `0x` before the digits.
+        if text.len() != 2 * Self::BYTES {
+            return Err(InvalidTokenId);
         }
-        match digits.next() {
-            None => Ok(Self(id)),
-            Some(_) => Err(InvalidTokenId),
-        }
+        const_hex::decode_to_array(text)
+            .map(Self)
+            .map_err(|_| InvalidTokenId)
     }
 }
 
 impl fmt::Display for TokenId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "{}", const_hex::display(self.0))
     }
 }
 
@@ -273,6 +268,7 @@ mod tests {
         let (one, other) = (secret(1).hash().id(), secret(2).hash().id());
         assert_ne!(one, other);
         assert_eq!(TokenId::parse(&one.to_string()), Ok(one));
+        assert_eq!(TokenId::parse(&one.to_string().to_uppercase()), Ok(one));
         let hash: String = secret(1)
             .hash()
             .as_bytes()
@@ -284,6 +280,8 @@ mod tests {
             "",
             "00",
             "0g0000000000000000000000",
+            "0x0000000000000000000000",
+            &format!("0x{one}"),
             &format!("{one}0"),
             &one.to_string()[1..],
         ] {

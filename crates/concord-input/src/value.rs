@@ -75,20 +75,7 @@ fn comment(text: &str) -> Option<usize> {
 
 /// Returns the edit distance of two names: the number of bytes to insert, remove or replace.
 pub fn distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (above, a) in left.bytes().enumerate() {
-        let mut diagonal = above;
-        let mut before = above + 1;
-        let mut next = vec![before];
-        for (b, up) in right.bytes().zip(row.iter().skip(1)) {
-            let replaced = diagonal + usize::from(a != b);
-            before = replaced.min(up + 1).min(before + 1);
-            next.push(before);
-            diagonal = *up;
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or(0)
+    strsim::generic_levenshtein(&Vec::<u8>::from(left), &Vec::<u8>::from(right))
 }
 
 /// Names the first character of a line that looks like a space or like nothing, and that no parser takes for a space.
@@ -144,6 +131,13 @@ mod tests {
         }
         assert_eq!(clean("\"a # b\"", Origin::Variable), "a # b");
         assert_eq!(clean("a # b", Origin::Other), "a # b");
+    }
+
+    #[test]
+    fn the_distance_counts_bytes() {
+        assert_eq!(distance("listen", "lisen"), 1);
+        assert_eq!(distance("", "abc"), 3);
+        assert_eq!(distance("姓名", "地名"), 2);
     }
 
     #[test]

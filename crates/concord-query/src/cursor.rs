@@ -113,7 +113,7 @@ impl<P: Bytes> Held<P> {
         if matches!(self, Self::Sealed(_)) {
             f.write_str(SEALED)?;
         }
-        self.bytes().iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "{}", const_hex::display(self.bytes()))
     }
 }
 
@@ -216,19 +216,10 @@ impl FromStr for IndexCursor {
 
 /// Accepts only lower-case hexadecimal, so that each cursor has exactly one text form.
 fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    if !rest.is_empty() {
+    if !text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
         return None;
     }
-    pairs
-        .iter()
-        .map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?))
-        .collect()
+    const_hex::decode(text).ok()
 }
 
 fn fingerprint(range: &KeyRange, direction: Direction) -> [u8; FINGERPRINT_BYTES] {
@@ -329,6 +320,7 @@ mod tests {
             "é",
             &text[..text.len() - 2],
             &format!("{text}00"),
+            &format!("0x{text}"),
             &text.to_uppercase(),
         ] {
             assert!(text.parse::<Cursor>().is_err(), "{text}");

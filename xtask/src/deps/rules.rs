@@ -203,7 +203,7 @@ const FOR_TESTS: [(&str, &[&str]); 9] = [
 pub(super) const PURE: [&str; 3] = ["concord-core", "concord-auth", "concord-query"];
 
 /// The only external crates that pure crates may use.
-const OUTSIDE_OF_PURE: [&str; 4] = ["bytes", "spin", "thiserror", "zstd-safe"];
+const OUTSIDE_OF_PURE: [&str; 5] = ["bytes", "const-hex", "spin", "thiserror", "zstd-safe"];
 
 /// Further external crates for one of them. Programs store and send the ids of `concord-core`. `concord-auth` hashes
 /// secrets, compares hashes, seals cursors and writes records.

@@ -6,7 +6,7 @@
 use std::borrow::Borrow;
 
 use self::sealed::{Borrowed, One, Sealed, Slice, Two};
-use super::id::{Id, hex, leading_part};
+use super::id::{Id, leading_part};
 
 /// An argument that names an id of the type `K`.
 ///
@@ -83,13 +83,13 @@ impl Sealed<String, Slice> for &str {
 
 impl Sealed<Vec<u8>, Slice> for &[u8] {
     fn id_text(&self) -> String {
-        hex(self)
+        const_hex::encode(self)
     }
 }
 
 impl<const N: usize> Sealed<Vec<u8>, Slice> for &[u8; N] {
     fn id_text(&self) -> String {
-        hex(*self)
+        const_hex::encode(*self)
     }
 }
 

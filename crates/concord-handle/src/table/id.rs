@@ -83,30 +83,22 @@ impl Id for u128 {
 
 impl Id for Vec<u8> {
     fn to_key_text(&self) -> String {
-        hex(self)
+        const_hex::encode(self)
     }
 
     fn from_key_text(text: &str) -> Option<Self> {
-        let byte = |digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok();
-        exact(text.as_bytes().chunks(2).map(byte).collect::<Option<_>>()?, text)
+        exact(const_hex::decode(text).ok()?, text)
     }
 }
 
 impl<const N: usize> Id for [u8; N] {
     fn to_key_text(&self) -> String {
-        hex(self)
+        const_hex::encode(self)
     }
 
     fn from_key_text(text: &str) -> Option<Self> {
         Vec::from_key_text(text)?.try_into().ok()
     }
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    halves
-        .filter_map(|half| char::from_digit(half.into(), 16))
-        .collect()
 }
 
 impl<A: Id, B: Id> Id for (A, B) {

@@ -303,7 +303,7 @@ fn verify(
     }
     let machine = file.machine_version::<Store>().map_err(storage)?;
     let (version, release) = (machine.version.get(), machine.release.to_string());
-    let sha256: String = verified.sha256.iter().map(|byte| format!("{byte:02x}")).collect();
+    let sha256 = const_hex::encode(verified.sha256);
     let mut out = Out::new(local.output);
     if local.output == Output::Json {
         let mut described = described(&file);

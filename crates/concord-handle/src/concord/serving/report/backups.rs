@@ -217,7 +217,7 @@ pub(super) async fn list(backups: &Backups<'_>, key_id: Option<String>) -> Resul
 pub(super) async fn verify(backups: &Backups<'_>, name: &str) -> Result<VerifiedAnswer, Error> {
     let verified = backups.verify(name).await?;
     Ok(VerifiedAnswer {
-        sha256: verified.sha256.iter().map(|byte| format!("{byte:02x}")).collect(),
+        sha256: const_hex::encode(verified.sha256),
         raw_bytes: verified.raw_bytes,
         backup: verified.backup.into(),
     })
