@@ -9,5 +9,6 @@ pub mod text;
 mod os;
 pub mod path;
 pub mod secret;
+pub mod size;
 pub mod value;
 pub mod variable;

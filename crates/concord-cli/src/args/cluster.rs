@@ -1,6 +1,7 @@
 //! The arguments of `concord cluster`.
 
 use clap::{Args, Subcommand};
+use concord_input::size;
 
 use super::{ClientArgs, IdempotencyArgs, positive_duration};
 
@@ -115,22 +116,11 @@ fn bound(text: &str) -> Result<Bound, String> {
 }
 
 fn bound_of_size(text: &str) -> Result<Bound, String> {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     if text == "auto" {
         return Ok(Bound(None));
     }
-    let unit = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
-    let number = text
-        .strip_suffix(unit)
-        .and_then(|number| number.parse::<u64>().ok());
-    let power = UNITS
-        .iter()
-        .position(|known| unit.is_empty() || unit.trim() == *known);
-    let bytes = number
-        .zip(power)
-        .and_then(|(number, power)| number.checked_mul(1 << (10 * power)));
-    let bytes =
-        bytes.ok_or("must be `auto`, or a whole number of bytes, KiB, MiB, GiB or TiB, such as 512MiB")?;
+    let bytes = size::parse(text)
+        .ok_or("must be `auto`, or a whole number of bytes, KiB, MiB, GiB or TiB, such as 512MiB")?;
     Ok(Bound(Some(bytes)))
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use concord_core::ids::{Millis, NodeId};
 use concord_core::settings::Compaction;
-use concord_input::value;
+use concord_input::{size, value};
 use concord_query::duration;
 
 use super::values::LogFormat;
@@ -113,21 +113,15 @@ impl Raw {
         ))
     }
 
-    /// Parses a number of bytes greater than zero: digits, with or without `KiB`, `MiB` or `GiB`.
+    /// Parses a number of bytes greater than zero, with or without a unit.
     pub(super) fn bytes(&self) -> Result<u64, String> {
         let (Self::Text(text) | Self::Number(text)) = self else {
             return Err(self.instead_of("a size such as \"16MiB\""));
         };
-        let wrong = || format!("must be a size such as 65536 or \"16MiB\", not `{text}`");
-        let (digits, shift) = [("KiB", 10), ("MiB", 20), ("GiB", 30)]
-            .into_iter()
-            .find_map(|(unit, shift)| Some((text.strip_suffix(unit)?, shift)))
-            .unwrap_or((text, 0));
-        let count: u64 = digits.trim_end().parse().map_err(|_| wrong())?;
-        match count.checked_mul(1 << shift) {
+        match size::parse(text) {
             Some(0) => Err("must be more than zero".to_owned()),
             Some(bytes) => Ok(bytes),
-            None => Err(wrong()),
+            None => Err(format!("must be a size such as 65536 or \"16MiB\", not `{text}`")),
         }
     }
 

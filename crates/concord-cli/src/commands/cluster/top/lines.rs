@@ -1,6 +1,7 @@
 //! Formats a picture as lines of text for the available width.
 
 use concord_core::plural::counted;
+use concord_input::size;
 
 use super::frame::{Cluster, Frame, Node, NodeReport, Other};
 
@@ -63,8 +64,8 @@ const COLUMNS: &[Column] = &[
         seconds(report.rates.read_wait_seconds_p99)
     }),
     column("SYNC P99", 3, |report| seconds(report.rates.log_sync_seconds_p99)),
-    column("LOG", 6, |report| size(report.log_bytes)),
-    column("MEMORY", 5, |report| size(report.memory_bytes)),
+    column("LOG", 6, |report| bytes(report.log_bytes)),
+    column("MEMORY", 5, |report| bytes(report.memory_bytes)),
     column("WATCHES", 8, |report| {
         maybe(report.watches.map(|open| format!("{open:.0}")))
     }),
@@ -133,8 +134,8 @@ fn head(cluster: &Cluster, width: usize) -> Vec<Line> {
         "revision {}   {}   {} stored   {} history   {} writes/s   {} reads/s   {} errors/s",
         cluster.revision,
         counted(count(cluster.keys), "key"),
-        size(Some(float(cluster.stored_bytes))),
-        size(Some(float(cluster.history_bytes))),
+        size::text(cluster.stored_bytes),
+        size::text(cluster.history_bytes),
         rate(cluster.writes_per_second),
         rate(cluster.reads_per_second),
         rate(cluster.errors_per_second),
@@ -262,22 +263,10 @@ fn milliseconds(length: u64) -> String {
     }
 }
 
-fn size(bytes: Option<f64>) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let Some(mut rest) = bytes else {
-        return "-".to_owned();
-    };
-    let mut unit = 0;
-    while rest >= 1_024.0 && unit + 1 < UNITS.len() {
-        rest /= 1_024.0;
-        unit += 1;
-    }
-    let name = UNITS.get(unit).copied().unwrap_or_default();
-    if unit == 0 || rest >= 99.95 {
-        format!("{rest:.0} {name}")
-    } else {
-        format!("{rest:.1} {name}")
-    }
+/// Formats a metric that counts bytes.
+#[expect(clippy::cast_possible_truncation, reason = "a number of bytes is whole")]
+fn bytes(metric: Option<f64>) -> String {
+    metric.map_or_else(|| "-".to_owned(), |bytes| size::text(bytes as u64))
 }
 
 /// Formats a number with separated thousands.
@@ -291,11 +280,6 @@ fn count(number: u64) -> String {
         out.push(digit);
     }
     out
-}
-
-#[expect(clippy::cast_precision_loss, reason = "shown with three digits")]
-fn float(number: u64) -> f64 {
-    number as f64
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use concord_core::index::{IndexProgress, IndexStatus};
+use concord_input::size;
 
 use super::HealthLevel::{Degraded, Warning};
 use super::checks::{Check, Cluster, length};
@@ -101,8 +102,8 @@ impl Cluster {
             } else if let Some(free) = vitals.disk_free_bytes.filter(|free| *free < needed) {
                 let message = format!(
                     "has {} free, and should have {}: if most voters are full, the history gives way",
-                    size(free),
-                    size(needed)
+                    size::text(free),
+                    size::text(needed)
                 );
                 check.add_of(member, Warning, &message, advice);
             } else if vitals.disk_free_bytes.is_none() {
@@ -119,7 +120,7 @@ impl Cluster {
             .answered()
             .filter_map(|(member, vitals)| Some((vitals.disk_free_bytes?, member.node_id)));
         if let Some((free, id)) = frees.min() {
-            check.or_ok(format!("node {id} has least: {} free", size(free)));
+            check.or_ok(format!("node {id} has least: {} free", size::text(free)));
         }
     }
 
@@ -245,13 +246,10 @@ fn percent((used, limit): (u64, u64)) -> u64 {
 }
 
 fn share(used: (u64, u64)) -> String {
-    format!("{} of {} ({} %)", size(used.0), size(used.1), percent(used))
-}
-
-fn size(bytes: u64) -> String {
-    match bytes >> 20 {
-        0 => format!("{} KiB", bytes >> 10),
-        mebibytes @ ..10_240 => format!("{mebibytes} MiB"),
-        _ => format!("{} GiB", bytes >> 30),
-    }
+    format!(
+        "{} of {} ({} %)",
+        size::text(used.0),
+        size::text(used.1),
+        percent(used)
+    )
 }

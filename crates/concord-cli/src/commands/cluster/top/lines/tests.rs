@@ -95,8 +95,8 @@ fn a_wide_picture_shows_everything() {
         "800 µs",
         "12.3 ms",
         "1.50 s",
-        "64.0 MiB",
-        "1.4 GiB",
+        "64 MiB",
+        "1430 MiB",
         "http://127.0.0.1:4002  unreachable",
         "      no leader",
         "   3  voter  not among the endpoints that answer",
@@ -145,8 +145,8 @@ fn numbers_are_short() {
     assert_eq!(rate(Some(0.0)), "0");
     assert_eq!(rate(Some(9.94)), "9.9");
     assert_eq!(rate(None), "-");
-    assert_eq!(size(Some(1_023.0)), "1023 B");
-    assert_eq!(size(Some(1_024.0)), "1.0 KiB");
+    assert_eq!(bytes(Some(1_023.0)), "1023 B");
+    assert_eq!(bytes(None), "-");
     assert_eq!(milliseconds(9_999), "9999 ms");
     assert_eq!(seconds(Some(0.000_999_9)), "1.0 ms");
 }
