@@ -86,7 +86,7 @@ fn digits(text: &mut [u8; 27], place: Range<usize>, mut number: u64) {
 }
 
 /// Returns year, month and day, by Howard Hinnant's `civil_from_days` for days from 1970 on.
-const fn date(day: u64) -> (u64, u64, u64) {
+pub const fn date(day: u64) -> (u64, u64, u64) {
     let shifted = day + 719_468;
     let era = shifted / 146_097;
     let of_era = shifted % 146_097;
@@ -103,17 +103,23 @@ const fn date(day: u64) -> (u64, u64, u64) {
     (year, month, of_month)
 }
 
+/// Returns the days from the Unix epoch to a date, which may be earlier. Does not check that the date exists.
+pub fn days_from_epoch(year: i64, month: i64, day: i64) -> i64 {
+    // Years begin in March here, so that the leap day is their last day.
+    let year = year - i64::from(month <= 2);
+    let era = year.div_euclid(400);
+    let year_of_era = year.rem_euclid(400);
+    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
+    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
+}
+
 /// Returns the day number of a date. `None` if the date does not exist or is before 1970.
 fn day_of(year: u64, month: u64, of_month: u64) -> Option<u64> {
     if !(1970..=9999).contains(&year) || !(1..=12).contains(&month) || of_month == 0 {
         return None;
     }
-    let shifted_year = if month <= 2 { year - 1 } else { year };
-    let (era, year_of_era) = (shifted_year / 400, shifted_year % 400);
-    let shifted_month = if month > 2 { month - 3 } else { month + 9 };
-    let of_year = (153 * shifted_month + 2) / 5 + of_month - 1;
-    let of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + of_year;
-    let day = (era * 146_097 + of_era).checked_sub(719_468)?;
+    let signed = |number: u64| i64::try_from(number).ok();
+    let day = u64::try_from(days_from_epoch(signed(year)?, signed(month)?, signed(of_month)?)).ok()?;
     (date(day) == (year, month, of_month)).then_some(day)
 }
 
@@ -260,6 +266,22 @@ mod tests {
             Moment::parse("1795326549123").unwrap().first,
             1_795_326_549_123_000
         );
+    }
+
+    #[test]
+    fn days_are_those_of_the_calendar() {
+        // Computed with `date -u -d ... +%s`, divided by 86,400.
+        for ((year, month, day), days) in [
+            ((1970, 1, 1), 0),
+            ((1969, 12, 31), -1),
+            ((2000, 2, 29), 11_016),
+            ((2000, 3, 1), 11_017),
+            ((2024, 2, 29), 19_782),
+            ((2050, 1, 1), 29_220),
+            ((2100, 3, 1), 47_541),
+        ] {
+            assert_eq!(days_from_epoch(year, month, day), days, "{year}-{month}-{day}");
+        }
     }
 
     /// A stored day can have any number.

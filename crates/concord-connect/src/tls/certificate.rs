@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
+use concord_core::calendar::days_from_epoch;
 use concord_core::ids::NodeId;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 
@@ -475,16 +476,6 @@ fn number(digits: &[u8]) -> Option<i64> {
             .is_ascii_digit()
             .then(|| number * 10 + i64::from(digit - b'0'))
     })
-}
-
-/// Returns the days since the epoch in the Gregorian calendar. Years begin in March here, so that the leap day is their
-/// last day.
-fn days_from_epoch(year: i64, month: i64, day: i64) -> i64 {
-    let year = year - i64::from(month <= 2);
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
 }
 
 #[cfg(test)]

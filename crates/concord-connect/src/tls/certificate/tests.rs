@@ -53,22 +53,6 @@ fn hosts_are_names_and_addresses() {
 }
 
 #[test]
-fn days_are_those_of_the_calendar() {
-    // Computed with `date -u -d ... +%s`, divided by 86,400.
-    for ((year, month, day), days) in [
-        ((1970, 1, 1), 0),
-        ((1969, 12, 31), -1),
-        ((2000, 2, 29), 11_016),
-        ((2000, 3, 1), 11_017),
-        ((2024, 2, 29), 19_782),
-        ((2050, 1, 1), 29_220),
-        ((2100, 3, 1), 47_541),
-    ] {
-        assert_eq!(days_from_epoch(year, month, day), days, "{year}-{month}-{day}");
-    }
-}
-
-#[test]
 fn holder_without_one_clear_name_has_none() {
     for names in [&[][..], &[""], &["a\u{0}b"], &["a\nb"]] {
         let facts = CertificateFacts::read(&make(names, &[])).unwrap();

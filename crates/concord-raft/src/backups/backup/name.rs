@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use concord_core::calendar;
 use concord_core::ids::Timestamp;
 
 use super::BackupHeader;
@@ -59,7 +60,7 @@ impl BackupName {
     pub fn time(created_at: Timestamp) -> String {
         let created = created_at.get();
         let (days, milliseconds) = (created / 86_400_000, created % 86_400_000);
-        let (year, month, day) = civil(days);
+        let (year, month, day) = calendar::date(days);
         let (hour, minute) = (milliseconds / 3_600_000, milliseconds / 60_000 % 60);
         let (second, milli) = (milliseconds / 1_000 % 60, milliseconds % 1_000);
         format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}.{milli:03}Z")
@@ -90,38 +91,20 @@ impl fmt::Display for BackupName {
     }
 }
 
-/// Returns year, month and day for a number of days since 1970, in the Gregorian calendar.
-const fn civil(days: u64) -> (u64, u64, u64) {
-    // Years are counted from 1 March of year 0, so that a leap day is the last day of its year.
-    let days = days + 719_468;
-    let (era, day_of_era) = (days / 146_097, days % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let march_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * march_month + 2) / 5 + 1;
-    let month = if march_month < 10 {
-        march_month + 3
-    } else {
-        march_month - 9
-    };
-    let year = year_of_era + era * 400 + if month <= 2 { 1 } else { 0 };
-    (year, month, day)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn days_have_their_dates() {
-        for (days, date) in [
-            (0, (1970, 1, 1)),
-            (58, (1970, 2, 28)),
-            (59, (1970, 3, 1)),
-            (11_016, (2000, 2, 29)),
-            (20_513, (2026, 3, 1)),
+    fn a_name_begins_with_its_time() {
+        for (millis, time) in [
+            (0, "19700101T000000.000Z"),
+            (59 * 86_400_000 - 1, "19700228T235959.999Z"),
+            (59 * 86_400_000, "19700301T000000.000Z"),
+            (11_016 * 86_400_000, "20000229T000000.000Z"),
+            (1_795_326_549_123, "20261122T054909.123Z"),
         ] {
-            assert_eq!(civil(days), date, "{days}");
+            assert_eq!(BackupName::time(Timestamp::new(millis)), time);
         }
     }
 
