@@ -344,9 +344,6 @@ impl Request for Command {
             // The answer to an empty transaction still contains the revision.
             Self::Txn(txn) if is_empty(txn) => ask(Place::Anywhere, READ),
             Self::Txn(txn) => demands_of(txn, ask),
-            // The answer may be that of an earlier request, but only of an identical one. A guard grants no
-            // rights.
-            Self::Idempotent { command, .. } | Self::Guarded { command, .. } => command.demands(ask),
             // A new lease has no keys. Any caller that may write at least one key may grant a lease.
             Self::LeaseGrant { .. } => ask(Place::Anywhere, WRITE),
             // The lease may hold keys of other callers. The state machine restricts callers with narrowed
@@ -374,9 +371,6 @@ impl Request for Command {
     fn part(&self, asked_before: usize) -> Vec<(RequestPart, usize)> {
         if let Self::Txn(txn) = self {
             return part_of(txn, &mut { asked_before }).unwrap_or_default();
-        }
-        if let Self::Idempotent { command, .. } | Self::Guarded { command, .. } = self {
-            return command.part(asked_before);
         }
         let is_list = matches!(
             self,

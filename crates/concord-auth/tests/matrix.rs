@@ -13,9 +13,9 @@ use concord_auth::{
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::index::{Extractor, IndexDefinition, IndexName};
 use concord_core::{
-    Command, Compare, Condition, Filter, Guard, IdempotencyKey, Key, KeyRange, Keys, LeaseId, Lifetime,
-    Millis, Operation, PolicyChange, PrincipalId, PutItem, Settings, SubscriptionName, Test, TouchItem, Txn,
-    Value,
+    Command, Compare, Condition, Filter, Guard, Idempotency, IdempotencyKey, Key, KeyRange, Keys, LeaseId,
+    Lifetime, Millis, Operation, PolicyChange, PrincipalId, PutItem, Settings, SubscriptionName, Test,
+    TouchItem, Txn, Value,
 };
 use zeroize::Zeroizing;
 
@@ -517,8 +517,8 @@ fn a_guard_changes_no_rights() {
     };
     for (name, command) in commands() {
         let (action, needs) = (command.action(), command.needs());
-        let (guard, command) = (guard.clone(), Box::new(command));
-        let guarded = Command::Guarded { guard, command };
+        let mut guarded = concord_core::request::Request::from(command);
+        guarded.guard = Some(guard.clone());
         assert_eq!((guarded.action(), guarded.needs()), (action, needs), "{name}");
     }
 }
@@ -529,8 +529,8 @@ fn an_idempotency_key_changes_no_rights() {
     for (name, command) in commands() {
         let (action, needs) = (command.action(), command.needs());
         let key = IdempotencyKey::new("once").expect("four bytes are a key");
-        let command = Box::new(command);
-        let named = Command::Idempotent { key, command };
+        let mut named = concord_core::request::Request::from(command);
+        named.idempotency = Some(Idempotency::Key(key));
         assert_eq!((named.action(), named.needs()), (action, needs), "{name}");
     }
 }

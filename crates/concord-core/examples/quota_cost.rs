@@ -6,6 +6,7 @@
 #![expect(clippy::print_stdout, reason = "its output is the point")]
 
 use bytes::Bytes;
+use concord_core::request::Request;
 use concord_core::{
     Batch, Command, Group, Guard, Key, Lifetime, LogIndex, Machine, Meta, NamespaceEdit, NamespaceQuota,
     PolicyChange, PrincipalId, SessionId, Store, Term, Timestamp, Value,
@@ -65,8 +66,9 @@ fn overwrites(index: u64, mode: Mode) -> (Meta, Batch) {
             is_confined: true,
             tenant: Some(Bytes::from_static(b"acme")),
         };
-        let command = Box::new(put);
-        Command::Guarded { guard, command }.to_bytes()
+        let mut request = Request::from(put);
+        request.guard = Some(guard);
+        request.to_bytes()
     };
     entry(index, false, (0..BATCH).map(write).collect())
 }

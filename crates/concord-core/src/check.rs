@@ -12,7 +12,6 @@ use crate::limits::{
 };
 use crate::policy::PolicyChange;
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
-use crate::request::Request;
 use crate::restore::RestoreStep;
 use crate::txn::{Keys, Operation, Txn};
 use crate::value::StoredRef;
@@ -65,9 +64,6 @@ impl Command {
                 check_each(RequestPart::Item, items, |item| check_lifetime(item.lifetime))
             }
             Self::Txn(txn) => check_operations(txn, value_bytes_max),
-            Self::Idempotent { .. } | Self::Guarded { .. } => {
-                Request::from(self.clone()).check(value_bytes_max)
-            }
             Self::EditPolicy(change) => check_policy_change(change),
             Self::Restore {
                 step: RestoreStep::Piece { bytes, .. },
@@ -176,7 +172,7 @@ fn check_each<T>(
     Ok(())
 }
 
-/// See [`Request::admit_long_lists`].
+/// See [`Request::admit_long_lists`](crate::request::Request::admit_long_lists).
 pub(crate) fn may_have_long_lists(txn: &Txn) -> bool {
     let mut parts = 0;
     check_shape(txn, 1, &mut parts, true).is_ok()
@@ -258,6 +254,7 @@ mod tests {
 
     use super::*;
     use crate::codec::command::CommandError;
+    use crate::request::Request;
     use crate::version::MachineVersion;
 
     #[test]

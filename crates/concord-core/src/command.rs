@@ -8,11 +8,10 @@ use bytes::Bytes;
 
 use crate::expr::Expression;
 use crate::filter::Filter;
-use crate::idempotency::IdempotencyKey;
 use crate::ids::{LeaseId, Millis, Revision};
 use crate::index::{IndexDefinition, IndexName};
 use crate::key::Key;
-use crate::policy::{Guard, PolicyChange};
+use crate::policy::PolicyChange;
 use crate::restore::{RestoreId, RestoreStep};
 use crate::settings::Settings;
 use crate::subscription::SubscriptionName;
@@ -20,7 +19,7 @@ use crate::txn::Txn;
 use crate::undo::Undo;
 use crate::value::{StoredRef, StoredValue, Value};
 
-/// A request to change the store.
+/// A change of the store. A [`Request`](crate::request::Request) adds for whom and how often it applies.
 ///
 /// Log rule: variants and their codes are only added, never reordered, reused or hidden behind a feature; see
 /// `docs/internals/log-format.md`. The enum is deliberately exhaustive: a new variant does not compile until all code
@@ -122,16 +121,6 @@ pub enum Command {
         /// An existing lease.
         lease: LeaseId,
     },
-    /// Applies `command` once, however often it arrives under `key`. While the store remembers the key, a
-    /// retry gets the first reply, even if that was a rejection. A different request under the same key is a
-    /// conflict. A request that cannot be decoded does not use up the key. Another form of
-    /// [`Request::idempotency`](crate::request::Request::idempotency).
-    Idempotent {
-        /// The idempotency key.
-        key: IdempotencyKey,
-        /// The request itself, which cannot be another `Idempotent`.
-        command: Box<Self>,
-    },
     /// Deletes all keys whose records match a filter, at one revision, or none of them.
     DeleteWhere {
         /// Selects the records to delete.
@@ -183,15 +172,6 @@ pub enum Command {
         restore: RestoreId,
         /// The step to perform.
         step: RestoreStep,
-    },
-    /// Applies `command` for a principal, provided that the policy by which it was authorized still holds.
-    /// Otherwise nothing changes, and no idempotency key is used up. No interface accepts this command. Another
-    /// form of [`Request::guard`](crate::request::Request::guard).
-    Guarded {
-        /// The principal, and the policy revision by which the request was authorized.
-        guard: Guard,
-        /// Any command except another `Guarded`.
-        command: Box<Command>,
     },
     /// Gives keys an earlier state, at one revision: see [`crate::undo`]. Only a node plans this command.
     Undo(Box<Undo>),

@@ -213,7 +213,6 @@ impl Command {
                 shape: Shape { items: undo.writes.len(), ..Shape::default() },
                 ..internal(Kind::Undo, if undo.writes.iter().all(|it| it.earlier.is_none()) { Frees } else { Adds })
             },
-            Self::Idempotent { command, .. } | Self::Guarded { command, .. } => command.facts(),
         }
     }
 
@@ -269,13 +268,6 @@ impl Command {
                     bound("keep_revisions", settings.compaction.keep_revisions),
                     bound("keep_bytes", settings.compaction.keep_bytes),
                 ];
-            }
-            Self::Guarded { command, .. } => return command.details(),
-            Self::Idempotent { command, .. } => {
-                return [number("idempotent", 1)]
-                    .into_iter()
-                    .chain(command.details())
-                    .collect();
             }
             // The line shows the keys of these, and `concord-audit` reads the records of the policy.
             Self::PutMany { .. }

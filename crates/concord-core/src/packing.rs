@@ -19,8 +19,6 @@ impl Command {
             items.iter_mut().for_each(|item| visit(&mut item.value));
         } else if let Self::Txn(txn) = self {
             each_value_of(txn, visit);
-        } else if let Self::Idempotent { command, .. } | Self::Guarded { command, .. } = self {
-            command.each_value(visit);
         }
     }
 

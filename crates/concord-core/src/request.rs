@@ -4,8 +4,7 @@
 //!   trace context │ guard │ idempotency key or write id │ scope │ extension │ keeps the lifetime │ command
 //! ```
 //!
-//! Every part but the command is optional. [`Command::Guarded`] and [`Command::Idempotent`] are another way to write
-//! two of the parts, with the same bytes. `From<Command>` converts them.
+//! Every part but the command is optional.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -26,7 +25,8 @@ use crate::txn::extension::Extension;
 pub struct Request {
     /// The trace that the request belongs to. It does not affect the result.
     pub trace: Option<TraceContext>,
-    /// The principal, and the policy by which the request was authorized. Only a node sets it.
+    /// The principal, and the policy by which the request was authorized. Only a node sets it. If that policy no longer
+    /// holds, nothing changes, and no idempotency key is used up.
     pub guard: Option<Guard>,
     /// What lets the store recognize a retry.
     pub idempotency: Option<Idempotency>,
@@ -50,7 +50,9 @@ pub struct Request {
 /// What lets the store recognize a retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Idempotency {
-    /// A key that the caller chose. After the store has forgotten the key, a retry applies again.
+    /// A key that the caller chose. While the store remembers it, a retry gets the first reply, even if that was a
+    /// rejection, and a different request under the same key is a conflict. After that, a retry applies again. A request
+    /// that cannot be decoded does not use up the key.
     Key(IdempotencyKey),
     /// An id that a remote handle chose. A retry never applies again. From machine version 4.
     Id(WriteId),
@@ -70,22 +72,11 @@ pub struct WriteId {
 
 impl From<Command> for Request {
     #[inline]
-    fn from(mut command: Command) -> Self {
-        let (mut outer, mut idempotency) = (None, None);
-        if let Command::Guarded {
-            guard,
-            command: inner,
-        } = command
-        {
-            (outer, command) = (Some(guard), *inner);
-        }
-        if let Command::Idempotent { key, command: inner } = command {
-            (idempotency, command) = (Some(Idempotency::Key(key)), *inner);
-        }
+    fn from(command: Command) -> Self {
         Self {
             trace: None,
-            guard: outer,
-            idempotency,
+            guard: None,
+            idempotency: None,
             scope: None,
             extension: None,
             keeps_lifetime: false,
@@ -120,10 +111,7 @@ impl Request {
     /// The rejection that apply would return under this limit on values.
     pub fn check(&self, value_bytes_max: u64) -> Result<(), Rejection> {
         let command = &self.command;
-        if matches!(command, Command::Guarded { .. } | Command::Idempotent { .. })
-            || self.idempotency.is_some()
-                && command.facts().is_internal
-                && !matches!(command, Command::Undo(_))
+        if self.idempotency.is_some() && command.facts().is_internal && !matches!(command, Command::Undo(_))
             || self.scope.is_some() && !matches!(command, Command::Configure(_))
             || self.extension.is_some() && !matches!(command, Command::Txn(_))
             || self.keeps_lifetime && !can_keep_lifetime(command)

@@ -51,7 +51,7 @@ use crate::index::Index;
 use crate::machine::{Machine, Meta};
 use crate::mutants::mutant;
 use crate::policy::{Caller, Guard};
-use crate::reply::{InvalidRequestReason, Rejection, Reply};
+use crate::reply::{Rejection, Reply};
 use crate::request::{Idempotency, Request};
 use crate::state::State;
 use crate::trace::TraceContext;
@@ -313,10 +313,6 @@ impl Store {
             Command::EditPolicy(change) => self.edit_policy(&change),
             Command::Restore { restore, step } => self.restore_within_memory(restore, step),
             Command::Undo(undo) => self.undo(&undo),
-            // Decoding rejects requests that nest one of these in another.
-            Command::Idempotent { .. } | Command::Guarded { .. } => Err(Rejection::InvalidRequest {
-                reason: InvalidRequestReason::Malformed,
-            }),
         }
     }
 

@@ -205,7 +205,6 @@ fn missing_lease(rejection: &Rejection) -> Option<LeaseId> {
 /// Returns the lease that a request needs.
 fn lease_of(call: &Call) -> Option<LeaseId> {
     match call {
-        Call::Command(Command::Idempotent { command, .. }) => lease_of(&Call::Command((**command).clone())),
         Call::Command(Command::LeaseKeepAlive { lease } | Command::LeaseRevoke { lease }) => Some(*lease),
         Call::Command(Command::Put {
             lifetime: Lifetime::Lease(lease),

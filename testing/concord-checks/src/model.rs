@@ -279,7 +279,6 @@ impl<'a> Run<'a> {
             }
             Command::TouchMany { items } => self.touch_many(items, reply),
             Command::DeleteWhere { filter, limit } => self.delete_where(filter, *limit, reply),
-            Command::Idempotent { command, .. } => self.command(command, reply),
             Command::DeleteMany { keys } => {
                 let existed_before: Vec<_> = keys.iter().map(|key| self.delete(key.as_bytes())).collect();
                 match reply {
@@ -300,7 +299,6 @@ impl<'a> Run<'a> {
             Command::CreateIndex { .. } | Command::DropIndex { .. } | Command::Reindex { .. } => {
                 matches!(reply, None | Some(Reply::IndexChanged { .. }))
             }
-            Command::Guarded { command, .. } => self.command(command, reply),
             // This changes no key.
             Command::EditPolicy(_) => matches!(reply, None | Some(Reply::PolicyEdited { .. })),
             other => unreachable!("the workload has no {other:?}"),
@@ -565,7 +563,6 @@ fn plain(value: &StoredValue) -> Value {
 pub fn is_refused(state: &State, command: &Command, rejection: &Rejection) -> bool {
     let record = |key: &Key| state.get(key.as_bytes()).map(|record| &**record);
     match (command, rejection) {
-        (Command::Idempotent { command, .. }, rejection) => is_refused(state, command, rejection),
         (
             Command::Put { key, condition, .. } | Command::Delete { key, condition, .. },
             Rejection::ConditionFailed { current },

@@ -210,8 +210,6 @@ impl Command {
         let of_item = |item: &PutItem| BESIDE / 4 + item.key.as_bytes().len() + item.value.bytes().len();
         if let Self::Put { key, value, .. } = self {
             BESIDE + key.as_bytes().len() + value.bytes().len()
-        } else if let Self::Guarded { command, .. } | Self::Idempotent { command, .. } = self {
-            BESIDE + command.bytes_expected()
         } else if let Self::PutMany { items } = self {
             BESIDE + items.iter().map(of_item).sum::<usize>()
         } else if let Self::Txn(txn) = self {
@@ -325,10 +323,6 @@ impl Command {
                 out.extend_from_slice(&[VERSION, TXN]);
                 txn.encode(out);
             }
-            Self::Idempotent { key, command } => {
-                request::encode_key(key, out);
-                command.encode(out);
-            }
             Self::DeleteWhere { filter, limit } => delete_where(filter, *limit, out),
             Self::LeaseGrant { lease, ttl } => numbers(LEASE_GRANT, &[lease.get(), ttl.get()], out),
             Self::LeaseKeepAlive { lease } => numbers(LEASE_KEEP_ALIVE, &[lease.get()], out),
@@ -336,15 +330,11 @@ impl Command {
             Self::EditPolicy(change) => policy::encode_edit(change, out),
             Self::Restore { restore, step } => restore::encode(*restore, step, out),
             Self::Undo(command) => undo::encode(command, out),
-            Self::Guarded { guard, command } => {
-                policy::encode_guard(guard, out);
-                command.encode(out);
-            }
         }
     }
 
     /// Decodes a command and checks its key and value. The value is a slice of `bytes` and keeps them in
-    /// memory.
+    /// memory. For a command in its envelope, see [`Request::decode`](crate::request::Request::decode).
     ///
     /// # Errors
     ///
@@ -446,9 +436,8 @@ impl Command {
                 limit: reader.optional()?,
                 filter: Filter::decode(reader, bytes)?,
             },
-            IDEMPOTENT => idempotent(reader, bytes, machine)?,
             EDIT_POLICY => policy::decode_edit(reader, bytes, version)?,
-            GUARDED => policy::decode_guarded(bytes, reader, machine)?,
+            IDEMPOTENT | GUARDED => request::reject_misplaced_head(reader, bytes, machine)?,
             RESTORE_BEGIN..=RESTORE_ABORT => restore::decode(code, reader, bytes)?,
             UNDO => undo::decode(reader, bytes)?,
             // D-RAFT-5: an unknown request is rejected, never treated as a success.
@@ -603,22 +592,6 @@ fn decode_stored(flags: u8, bytes: Bytes, reader: &Reader<'_>) -> Result<StoredV
     let checked = check_stored(flags, &bytes, reader)?;
     let (format, is_packed) = (checked.format(), checked.is_packed());
     Ok(StoredValue::trusted(format, is_packed, bytes))
-}
-
-/// Decodes a request with an idempotency key. The rest of the bytes is the inner request.
-fn idempotent(
-    reader: &mut Reader<'_>,
-    whole: &Bytes,
-    machine: MachineVersion,
-) -> Result<Command, CommandError> {
-    let key = request::decode_key(reader, whole)?;
-    let request = whole.slice_ref(request::named(reader)?);
-    let command = Box::new(Command::decode_within(
-        &request,
-        machine,
-        reader.expression_bytes_left(),
-    )?);
-    Ok(Command::Idempotent { key, command })
 }
 
 impl<'a> Put<'a> {

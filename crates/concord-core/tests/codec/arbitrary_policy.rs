@@ -1,12 +1,13 @@
 //! Arbitrary changes of the policy, arbitrary guards, and steps of restores.
 
 use bytes::Bytes;
+use concord_core::request::Request;
 use concord_core::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 /// A change of the policy, this command behind a guard, or a step of a restore.
-pub(crate) fn arb_policy(command: BoxedStrategy<Command>) -> BoxedStrategy<Command> {
+pub(crate) fn arb_policy(command: BoxedStrategy<Command>) -> BoxedStrategy<Request> {
     let bytes = |count| vec(any::<u8>(), count).prop_map(Bytes::from);
     let edit =
         (bytes(0..5), prop::option::of(bytes(0..9))).prop_map(|(key, record)| PolicyEdit { key, record });
@@ -50,8 +51,9 @@ pub(crate) fn arb_policy(command: BoxedStrategy<Command>) -> BoxedStrategy<Comma
             tenant,
         });
     let guarded = (guard, prop_oneof![command, change.clone()]).prop_map(|(guard, command)| {
-        let command = Box::new(command);
-        Command::Guarded { guard, command }
+        let mut request = Request::from(command);
+        request.guard = Some(guard);
+        request
     });
     let number = any::<u128>().prop_map(RestoreId::new);
     let step = prop_oneof![
@@ -67,5 +69,10 @@ pub(crate) fn arb_policy(command: BoxedStrategy<Command>) -> BoxedStrategy<Comma
         Just(RestoreStep::Abort),
     ];
     let restore = (number, step).prop_map(|(restore, step)| Command::Restore { restore, step });
-    prop_oneof![change, guarded, restore].boxed()
+    prop_oneof![
+        change.prop_map(Request::from),
+        guarded,
+        restore.prop_map(Request::from)
+    ]
+    .boxed()
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use concord_core::expr::{Binary, Expr, Expression, Variable};
 use concord_core::reply::{BatchUnit, InvalidRequestReason, Quota, RequestPart, TouchOutcome};
+use concord_core::request::Request;
 use concord_core::*;
 
 use crate::codec::golden;
@@ -106,16 +107,17 @@ fn lease_commands() -> Vec<(&'static str, Command)> {
         ("lease grant", Command::LeaseGrant { lease, ttl }),
         ("lease keep alive", Command::LeaseKeepAlive { lease }),
         ("lease revoke", Command::LeaseRevoke { lease }),
-        ("idempotent", idempotent()),
     ]
 }
 
-fn idempotent() -> Command {
+fn requests() -> Vec<(String, Request)> {
     let lease = LeaseId::new(300);
-    Command::Idempotent {
-        key: IdempotencyKey::new("name").unwrap(),
-        command: Box::new(Command::LeaseKeepAlive { lease }),
-    }
+    let mut idempotent = Request::from(Command::LeaseKeepAlive { lease });
+    idempotent.idempotency = Some(Idempotency::Key(IdempotencyKey::new("name").unwrap()));
+    let plain = commands()
+        .into_iter()
+        .map(|(name, command)| (name, Request::from(command)));
+    plain.chain([("idempotent".to_owned(), idempotent)]).collect()
 }
 
 fn txn_commands() -> Vec<(&'static str, Command)> {
@@ -352,7 +354,7 @@ fn store() -> Store {
 
 /// Everything by name, as it is written now.
 fn written() -> BTreeMap<String, Vec<u8>> {
-    let mut all = golden::messages(commands(), replies());
+    let mut all = golden::messages(requests(), replies());
     golden::add_snapshot("snapshot of version 2, chunk", &store(), &mut all);
     all
 }
@@ -362,7 +364,7 @@ fn golden_bytes_of_the_data_plane_are_written_and_read_as_ever() {
     let title = "# Requests and replies of version 1 that came with the data plane.";
     let committed = golden::committed(FILE, title, written);
     assert_eq!(written(), committed);
-    golden::assert_read(&committed, commands(), replies());
+    golden::assert_read(&committed, requests(), replies());
     let restored = golden::restored(&committed, "snapshot of version 2, chunk 0");
     let leases = |store: &Store| store.view().leases(None).collect::<Vec<_>>();
     assert_eq!(leases(&restored), leases(&store()));

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use concord_checks::fuzz::{Fuzz, Measure};
 use concord_core::machine::Restorer as _;
+use concord_core::request::Request;
 use concord_core::*;
 
 use crate::codec::golden;
@@ -37,7 +38,7 @@ fn samples(is_valid: impl Fn(&Bytes) -> bool) -> Vec<Vec<u8>> {
 /// I3: apply is total, whatever the bytes of a request are.
 #[test]
 fn any_request_is_applied_or_rejected() {
-    let requests = samples(|bytes| Command::decode(bytes).is_ok());
+    let requests = samples(|bytes| Request::decode(bytes).is_ok());
     let (mut store, mut index) = (Store::empty(), 0);
     Fuzz::new("requests", requests)
         .memory(MEMORY_MAX, MEASURE)
@@ -69,7 +70,7 @@ fn any_request_is_applied_or_rejected() {
                 );
                 assert_eq!(replies.len(), 1);
             }
-            Command::decode(&request).is_ok()
+            Request::decode(&request).is_ok()
         });
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
 use bytes::Bytes;
+use concord_core::request::Request;
 use concord_core::*;
 
 /// Reads a file of `testdata/`, after writing it anew if that is asked for.
@@ -43,13 +44,13 @@ pub(crate) fn read(file: &str) -> BTreeMap<String, Vec<u8>> {
 
 /// Requests and replies by name, as they are written now.
 pub(crate) fn messages<N: Display>(
-    commands: impl IntoIterator<Item = (N, Command)>,
+    commands: impl IntoIterator<Item = (N, impl Into<Request>)>,
     replies: impl IntoIterator<Item = (&'static str, Reply)>,
 ) -> BTreeMap<String, Vec<u8>> {
     let mut all = BTreeMap::new();
     let mut add = |name: String, bytes: Vec<u8>| assert!(all.insert(name, bytes).is_none());
     for (name, command) in commands {
-        add(format!("request {name}"), command.to_bytes().to_vec());
+        add(format!("request {name}"), command.into().to_bytes().to_vec());
     }
     for (name, reply) in replies {
         let mut bytes = Vec::new();
@@ -62,12 +63,15 @@ pub(crate) fn messages<N: Display>(
 /// Finds that requests and replies are read from what was committed under their names.
 pub(crate) fn assert_read<N: Display>(
     committed: &BTreeMap<String, Vec<u8>>,
-    commands: impl IntoIterator<Item = (N, Command)>,
+    commands: impl IntoIterator<Item = (N, impl Into<Request>)>,
     replies: impl IntoIterator<Item = (&'static str, Reply)>,
 ) {
     let bytes = |name: String| Bytes::from(committed[&name].clone());
     for (name, command) in commands {
-        assert_eq!(Command::decode(&bytes(format!("request {name}"))), Ok(command));
+        assert_eq!(
+            Request::decode(&bytes(format!("request {name}"))),
+            Ok(command.into())
+        );
     }
     for (name, reply) in replies {
         assert_eq!(Reply::decode(&bytes(format!("reply {name}"))), Ok(reply));
@@ -75,7 +79,7 @@ pub(crate) fn assert_read<N: Display>(
 }
 
 /// A store to which these requests were made in one entry.
-pub(crate) fn store_after(requests: impl IntoIterator<Item = Command>) -> Store {
+pub(crate) fn store_after(requests: impl IntoIterator<Item = impl Into<Request>>) -> Store {
     let mut store = Store::empty();
     let group = |opens, requests| Group {
         session: SessionId::new(7),
@@ -84,7 +88,10 @@ pub(crate) fn store_after(requests: impl IntoIterator<Item = Command>) -> Store 
         first_sequence: 1,
         requests,
     };
-    let requests = requests.into_iter().map(|command| command.to_bytes()).collect();
+    let requests = requests
+        .into_iter()
+        .map(|request| request.into().to_bytes())
+        .collect();
     for (index, group) in (1..).zip([group(true, vec![]), group(false, requests)]) {
         let meta = Meta {
             index: LogIndex::new(index),

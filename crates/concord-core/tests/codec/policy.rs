@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use concord_core::reply::{BatchUnit, InvalidRequestReason, Quota};
+use concord_core::request::Request;
 use concord_core::*;
 
 use crate::codec::golden;
@@ -50,20 +51,19 @@ fn guard(policy_revision: u64) -> Guard {
     }
 }
 
-fn guarded(guard: Guard, command: Command) -> Command {
-    let command = Box::new(command);
-    Command::Guarded { guard, command }
+fn guarded(guard: Guard, request: impl Into<Request>) -> Request {
+    let mut request = request.into();
+    request.guard = Some(guard);
+    request
 }
 
-fn commands() -> Vec<(&'static str, Command)> {
+fn requests() -> Vec<(&'static str, Request)> {
     let lease = Command::LeaseGrant {
         lease: LeaseId::new(7),
         ttl: Millis::new(60_000),
     };
-    let once = |command| Command::Idempotent {
-        key: IdempotencyKey::new("once").unwrap(),
-        command: Box::new(command),
-    };
+    let mut once = Request::from(lease.clone());
+    once.idempotency = Some(Idempotency::Key(IdempotencyKey::new("once").unwrap()));
     let unguarded = Guard {
         policy_revision: 0,
         expires_at: None,
@@ -72,16 +72,16 @@ fn commands() -> Vec<(&'static str, Command)> {
         tenant: None,
     };
     vec![
-        ("edit", Command::EditPolicy(PolicyChange::new(0, edits()))),
+        ("edit", Command::EditPolicy(PolicyChange::new(0, edits())).into()),
         (
             "edit unjudged",
-            Command::EditPolicy(PolicyChange::unjudged(edits())),
+            Command::EditPolicy(PolicyChange::unjudged(edits())).into(),
         ),
         (
             "edit with namespaces",
-            Command::EditPolicy(PolicyChange::new(1, Vec::new()).with_namespaces(namespaces())),
+            Command::EditPolicy(PolicyChange::new(1, Vec::new()).with_namespaces(namespaces())).into(),
         ),
-        ("guarded", guarded(guard(2), once(lease.clone()))),
+        ("guarded", guarded(guard(2), once)),
         ("guarded by nothing", guarded(unguarded, lease)),
     ]
 }
@@ -135,11 +135,11 @@ fn replies() -> Vec<(&'static str, Reply)> {
 }
 
 fn store() -> Store {
-    golden::store_after(commands().into_iter().map(|(_, command)| command))
+    golden::store_after(requests().into_iter().map(|(_, request)| request))
 }
 
 fn written() -> BTreeMap<String, Vec<u8>> {
-    let mut all = golden::messages(commands(), replies());
+    let mut all = golden::messages(requests(), replies());
     golden::add_snapshot("snapshot chunk", &store(), &mut all);
     all
 }
@@ -149,7 +149,7 @@ fn golden_bytes_of_the_policy_are_written_and_read_as_ever() {
     let title = "# Requests, replies and a snapshot of version 2 with records of the policy.";
     let committed = golden::committed(FILE, title, written);
     assert_eq!(written(), committed);
-    golden::assert_read(&committed, commands(), replies());
+    golden::assert_read(&committed, requests(), replies());
     let restored = golden::restored(&committed, "snapshot chunk 0").view();
     assert_eq!(restored.policy_revision(), 2);
     let acme = restored.namespace(b"acme");

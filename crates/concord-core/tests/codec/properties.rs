@@ -9,6 +9,7 @@ use concord_core::glob::Glob;
 use concord_core::index::{Extractor, IndexDefinition, IndexName, PathStep};
 use concord_core::pattern::{Assertion, Instruction, Pattern};
 use concord_core::reply::{BatchUnit, Quota, RequestPart, TouchOutcome};
+use concord_core::request::Request;
 use concord_core::*;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -132,11 +133,17 @@ fn arb_many() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn arb_idempotent() -> impl Strategy<Value = Command> {
-    (vec(any::<u8>(), 1..256), arb_write()).prop_map(|(key, command)| Command::Idempotent {
-        key: IdempotencyKey::new(key).unwrap(),
-        command: Box::new(command),
-    })
+fn arb_request() -> impl Strategy<Value = Request> {
+    let idempotent = (vec(any::<u8>(), 1..256), arb_write()).prop_map(|(key, command)| {
+        let mut request = Request::from(command);
+        request.idempotency = Some(Idempotency::Key(IdempotencyKey::new(key).unwrap()));
+        request
+    });
+    prop_oneof![
+        16 => arb_command().prop_map(Request::from).boxed(),
+        1 => idempotent.boxed(),
+        2 => arb_policy(prop_oneof![arb_write(), arb_lease()].boxed()),
+    ]
 }
 
 fn arb_lease() -> impl Strategy<Value = Command> {
@@ -167,8 +174,6 @@ fn arb_command() -> impl Strategy<Value = Command> {
         2 => arb_lease(),
         1 => arb_index(),
         1 => arb_filter(),
-        1 => arb_idempotent().boxed(),
-        2 => arb_policy(prop_oneof![arb_write(), arb_lease()].boxed()),
         1 => any::<u64>().prop_map(|revision| Command::Compact {
             revision: Revision::new(revision)
         }),
@@ -352,6 +357,9 @@ fn check_canonical(bytes: &[u8]) {
     if let Ok(command) = Command::decode(&shared) {
         assert_eq!(command.to_bytes(), shared);
     }
+    if let Ok(request) = Request::decode(&shared) {
+        assert_eq!(request.to_bytes(), shared);
+    }
     let mut out = Vec::new();
     if let Ok(reply) = Reply::decode(&shared) {
         reply.encode(&mut out);
@@ -379,8 +387,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn commands_read_back(command in arb_command()) {
-        prop_assert_eq!(Command::decode(&command.to_bytes()), Ok(command));
+    fn requests_read_back(request in arb_request()) {
+        prop_assert_eq!(Request::decode(&request.to_bytes()), Ok(request));
     }
 
     #[test]
@@ -410,13 +418,13 @@ proptest! {
     /// One damaged byte in something valid: refused, or something else that is as canonical.
     #[test]
     fn damaged_bytes_never_panic(
-        command in arb_command(),
+        request in arb_request(),
         reply in arb_reply(),
         at in any::<prop::sample::Index>(),
         change in 1_u8..,
         cut in any::<prop::sample::Index>(),
     ) {
-        let request = command.to_bytes();
+        let request = request.to_bytes();
         let mut answer = Vec::new();
         reply.encode(&mut answer);
         let group = Group {

@@ -58,7 +58,7 @@ fn requests() -> [(&'static str, Request); 3] {
 }
 
 fn store() -> Store {
-    let mut store = golden::store_after([]);
+    let mut store = golden::store_after(Vec::<Request>::new());
     let mut requests = requests().map(|(_, request)| request.to_bytes()).to_vec();
     requests.insert(0, ClusterVersion::known(MachineVersion::FOURTH).unwrap().raise());
     let group = Group {
@@ -175,19 +175,16 @@ fn golden_bytes_of_an_undo_are_written_and_read_as_ever() {
 }
 
 #[test]
-fn the_envelope_has_the_bytes_of_the_commands_that_wrap_another() {
-    let named = Command::Idempotent {
-        key: IdempotencyKey::new("once").unwrap(),
-        command: put(None).into(),
-    };
-    let guarded = |command: Command| Command::Guarded {
-        guard: guard(),
-        command: command.into(),
-    };
-    for command in [put(None), guarded(put(None)), named.clone(), guarded(named)] {
-        let (bytes, request) = (command.to_bytes(), Request::from(command));
-        assert_eq!(request.command, put(None));
-        assert_eq!(request.to_bytes(), bytes);
-        assert_eq!(Request::decode(&bytes), Ok(request));
+fn a_guard_and_an_idempotency_key_are_heads_before_the_command() {
+    let key = Idempotency::Key(IdempotencyKey::new("k").unwrap());
+    for (guard, guard_head) in [(None, &[][..]), (Some(guard()), &[1, 57, 0, 0, 1, b'p'][..])] {
+        for (idempotency, key_head) in [(None, &[][..]), (Some(key.clone()), &[1, 14, 0, 1, b'k'][..])] {
+            let mut request = Request::from(put(None));
+            request.guard.clone_from(&guard);
+            request.idempotency = idempotency;
+            let bytes = Bytes::from([guard_head, key_head, &put(None).to_bytes()[..]].concat());
+            assert_eq!(request.to_bytes(), bytes);
+            assert_eq!(Request::decode(&bytes), Ok(request));
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use concord_core::reply::InvalidRequestReason;
+use concord_core::request::Request;
 use concord_core::*;
 
 use crate::codec::golden;
@@ -117,11 +118,9 @@ fn golden_bytes_of_restores_are_written_and_read_as_ever() {
 #[test]
 fn steps_have_no_idempotency_key() {
     for (name, command) in commands() {
-        let once = Command::Idempotent {
-            key: IdempotencyKey::new("once").unwrap(),
-            command: Box::new(command),
-        };
+        let mut once = Request::from(command);
+        once.idempotency = Some(Idempotency::Key(IdempotencyKey::new("once").unwrap()));
         assert!(once.check(1 << 20).is_err(), "{name}");
-        assert!(Command::decode(&once.to_bytes()).is_err(), "{name}");
+        assert!(Request::decode(&once.to_bytes()).is_err(), "{name}");
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use concord_core::*;
 
-use crate::store::support::{Log, at, key, put_command, restored, snapshot, text};
+use crate::store::support::{Log, at, key, once, put_command, restored, snapshot, text};
 
 const HOUR: u64 = 3_600_000;
 const LEASE: LeaseId = LeaseId::new(7);
@@ -155,10 +155,7 @@ fn from_tomorrow() -> Log {
     // The first one was idle for too long.
     log.open(log.session);
     with_lease(&mut log);
-    log.run(Command::Idempotent {
-        key: IdempotencyKey::new("once").unwrap(),
-        command: Box::new(put_command("named", "1")),
-    });
+    log.run(once("once", put_command("named", "1")));
     log.run(Command::CreateSubscription {
         name: SubscriptionName::new("s").unwrap(),
         filter: Bytes::from_static(b"filter"),

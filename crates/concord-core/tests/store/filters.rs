@@ -6,7 +6,7 @@ use concord_core::pattern::{CHARACTER_MAX, Instruction, Pattern};
 use concord_core::reply::BatchUnit;
 use concord_core::*;
 
-use crate::store::support::{Log, key, restored, snapshot};
+use crate::store::support::{Log, key, once, restored, snapshot};
 
 fn filter(prefix: &'static str, tests: Vec<KeyTest>, predicate: Option<Expr>) -> Filter {
     let predicate = predicate.map(|predicate| Expression::new(predicate).unwrap());
@@ -145,14 +145,11 @@ fn deletes_by_filter_depend_only_on_the_replicated_state() {
 fn a_delete_by_filter_under_an_idempotency_key_happens_once() {
     let mut log = Log::new();
     log.put("a", "v");
-    let once = |filter| Command::Idempotent {
-        key: IdempotencyKey::new("once").unwrap(),
-        command: Box::new(delete(filter, None)),
-    };
-    let first = log.run(once(filter("", vec![], None)));
+    let named = |filter| once("once", delete(filter, None));
+    let first = log.run(named(filter("", vec![], None)));
     log.put("b", "v");
-    assert_eq!(log.run(once(filter("", vec![], None))), first);
+    assert_eq!(log.run(named(filter("", vec![], None))), first);
     assert!(log.view().contains_key(b"b"));
-    let other = log.run(once(filter("x", vec![], None)));
+    let other = log.run(named(filter("x", vec![], None)));
     assert_eq!(other, Reply::Rejected(Rejection::IdempotencyConflict));
 }

@@ -3,16 +3,10 @@
 use bytes::Bytes;
 use concord_core::limits::{IDEMPOTENCY_BYTES_MAX, IDEMPOTENCY_KEEP_MS, IDEMPOTENCY_KEYS_MAX};
 use concord_core::reply::InvalidRequestReason;
+use concord_core::request::Request;
 use concord_core::*;
 
-use crate::store::support::{Log, key, restored, snapshot};
-
-fn once(name: &str, command: Command) -> Command {
-    Command::Idempotent {
-        key: IdempotencyKey::new(name.to_string()).unwrap(),
-        command: Box::new(command),
-    }
-}
+use crate::store::support::{Log, key, once, restored, snapshot};
 
 fn increment(key: &str) -> Command {
     Command::Increment {
@@ -112,11 +106,11 @@ fn the_oldest_key_makes_room() {
     let mut log = Log::new();
     log.run(once("first", increment("n")));
     log.clock += 1;
-    let fill: Vec<Command> = (0..IDEMPOTENCY_KEYS_MAX)
-        .map(|n| once(&n.to_string(), Command::DeleteMany { keys: Vec::new() }))
+    let fill: Vec<Request> = (0..IDEMPOTENCY_KEYS_MAX)
+        .map(|n| once(n.to_string(), Command::DeleteMany { keys: Vec::new() }))
         .collect();
     for fill in fill.chunks(5_000) {
-        log.batch(fill);
+        log.requests(fill);
     }
     assert_eq!(invariants::check(&log.store), Ok(()));
     assert_eq!(
@@ -136,7 +130,7 @@ fn the_oldest_key_makes_room() {
     };
     for n in 0..=IDEMPOTENCY_BYTES_MAX / large as u64 + 1 {
         log.clock += 1;
-        log.run(once(&format!("large {n}"), replace.clone()));
+        log.run(once(format!("large {n}"), replace.clone()));
     }
     assert_eq!(invariants::check(&log.store), Ok(()));
 }
@@ -155,8 +149,7 @@ fn odd_keys_are_refused() {
     // A key within a key.
     let reason = InvalidRequestReason::Malformed;
     let refused = Reply::Rejected(Rejection::InvalidRequest { reason });
-    let twice = once("b", once("a", increment("n")));
-    assert!(twice.check(1_000).is_err());
-    assert_eq!(log.run(twice), refused);
+    let twice = [&[1, 14, 0, 1, b'b'][..], &named[..]].concat();
+    assert_eq!(log.bytes(vec![Bytes::from(twice)]), [refused]);
     assert!(log.view().is_empty());
 }

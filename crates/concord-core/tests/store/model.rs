@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use concord_core::reply::{InvalidValueReason, TouchOutcome};
+use concord_core::request::Request;
 use concord_core::*;
 
 use crate::store::model_txn;
@@ -22,7 +23,7 @@ pub(crate) struct Event {
 /// What a session was answered, by sequence number from 1.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Session {
-    pub(crate) sent: Vec<(Command, Reply)>,
+    pub(crate) sent: Vec<(Request, Reply)>,
     pub(crate) acked_below: u64,
 }
 
@@ -157,25 +158,26 @@ impl Model {
         self.at()
     }
 
-    pub(crate) fn apply(&mut self, command: &Command) -> Reply {
-        let Command::Idempotent { key, command } = command else {
+    pub(crate) fn apply(&mut self, request: &Request) -> Reply {
+        let command = &request.command;
+        let Some(Idempotency::Key(key)) = &request.idempotency else {
             return self.decide(command).unwrap_or_else(Reply::Rejected);
         };
         // A request that is invalid in itself does not use up the key.
-        if let Command::Txn(txn) = command.as_ref()
+        if let Command::Txn(txn) = command
             && let Err(rejection) = model_txn::check(txn)
         {
             return Reply::Rejected(rejection);
         }
         if let Some((first, reply)) = self.answered.get(key) {
-            return if first == command.as_ref() {
+            return if first == command {
                 reply.clone()
             } else {
                 Reply::Rejected(Rejection::IdempotencyConflict)
             };
         }
         let reply = self.decide(command).unwrap_or_else(Reply::Rejected);
-        let first = (command.as_ref().clone(), reply.clone());
+        let first = (command.clone(), reply.clone());
         self.answered.insert(key.clone(), first);
         reply
     }
@@ -232,9 +234,7 @@ impl Model {
             | Command::EditPolicy(_)
             | Command::Restore { .. }
             | Command::Undo(_)
-            | Command::Guarded { .. }
             | Command::DeleteWhere { .. } => unreachable!("{command:?} has a property of its own"),
-            Command::Idempotent { .. } => panic!("a key within a key"),
             Command::PutMany { items } => self.put_many(items, work),
             Command::DeleteMany { keys } => {
                 let existed = keys.iter().map(|key| work.delete(key).is_some()).collect();

@@ -7,11 +7,12 @@ use concord_core::limits::{
     POLICY_EDIT_BYTES_MAX, POLICY_EDITS_MAX, POLICY_KEY_BYTES_MAX, POLICY_RECORD_BYTES_MAX,
 };
 use concord_core::reply::{BatchUnit, InvalidRequestReason};
+use concord_core::request::Request;
 use concord_core::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::store::support::{Log, at, key, put_command, restored, rev, snapshot, text};
+use crate::store::support::{Log, at, guarded, key, once, put_command, restored, rev, snapshot, text};
 
 pub(crate) fn edit(key: &str, record: Option<&str>) -> PolicyEdit {
     PolicyEdit {
@@ -46,28 +47,16 @@ fn guard(policy_revision: u64, principal: &str) -> Guard {
     }
 }
 
-fn guarded(guard: Guard, command: Command) -> Command {
-    let command = Box::new(command);
-    Command::Guarded { guard, command }
+fn by(principal: &str, request: impl Into<Request>) -> Request {
+    guarded(guard(0, principal), request)
 }
 
-fn by(principal: &str, command: Command) -> Command {
-    guarded(guard(0, principal), command)
-}
-
-fn confined(principal: &str, command: Command) -> Command {
+fn confined(principal: &str, command: Command) -> Request {
     let guard = Guard {
         is_confined: true,
         ..guard(0, principal)
     };
     guarded(guard, command)
-}
-
-fn once(name: &'static str, command: Command) -> Command {
-    Command::Idempotent {
-        key: IdempotencyKey::new(name).unwrap(),
-        command: Box::new(command),
-    }
 }
 
 fn increment() -> Command {
@@ -363,7 +352,7 @@ fn a_guard_is_of_one_request() {
         ttl: Millis::new(1_000),
     };
     let keep = Command::LeaseKeepAlive { lease };
-    let replies = log.batch(&[grant, confined("q", keep.clone()), keep]);
+    let replies = log.requests(&[grant.into(), confined("q", keep.clone()), keep.into()]);
     assert!(matches!(
         replies.as_slice(),
         [
@@ -374,27 +363,61 @@ fn a_guard_is_of_one_request() {
     ));
 }
 
+const GUARD: &[u8] = &[1, 57, 0, 0, 1, b'p'];
+const KEY: &[u8] = &[1, 14, 0, 1, b'k'];
+const MALFORMED: Reply = Reply::Rejected(Rejection::InvalidRequest {
+    reason: InvalidRequestReason::Malformed,
+});
+
+/// Applies a request that has these heads before its rest.
+fn run_after(log: &mut Log, heads: &[&[u8]], rest: &[u8]) -> Reply {
+    let mut request = heads.concat();
+    request.extend_from_slice(rest);
+    log.bytes(vec![Bytes::from(request)]).remove(0)
+}
+
 #[test]
 fn guards_and_keys_do_not_hold_what_is_not_theirs() {
     let mut log = Log::new();
-    let policy = || change(0, &[("k", Some("v"))]);
-    for command in [
-        by("p", by("q", increment())),
-        once("k", by("q", increment())),
-        by("p", once("k", by("q", increment()))),
-        once("k", once("l", increment())),
-        once("k", policy()),
+    let command = increment().to_bytes();
+    assert_eq!(counted(&run_after(&mut log, &[GUARD, KEY], &command)), 1);
+    for heads in [
+        vec![GUARD, GUARD],
+        vec![KEY, GUARD],
+        vec![GUARD, KEY, GUARD],
+        vec![KEY, KEY],
     ] {
-        let reply = log.run(command.clone());
-        let malformed = InvalidRequestReason::Malformed;
-        assert_eq!(
-            reply,
-            Reply::Rejected(Rejection::InvalidRequest { reason: malformed }),
-            "{command:?}"
-        );
-        assert!(command.check(u64::MAX).is_err(), "{command:?}");
+        assert_eq!(run_after(&mut log, &heads, &command), MALFORMED, "{heads:?}");
     }
+    let policy = || change(0, &[("k", Some("v"))]);
+    assert_eq!(log.run(once("k", policy())), MALFORMED);
+    assert!(once("k", policy()).check(u64::MAX).is_err());
     assert_eq!(log.run(by("p", policy())), edited(1, 1));
+}
+
+/// I24: these rejections are replicated replies.
+#[test]
+fn a_guard_or_a_key_after_a_later_head_is_malformed_unless_the_rest_has_another_error() {
+    let mut log = Log::new();
+    log.bytes(vec![Store::raise(MachineVersion::TENTH).unwrap()]);
+    let scope: &[u8] = &[10, 84, 1];
+    let extension: &[u8] = &[6, 81, 1, 0, 0, 0];
+    let keep: &[u8] = &[5, 77];
+    let txn = Command::Txn(Txn::default()).to_bytes();
+    let unsupported = Reply::Rejected(Rejection::Unsupported {
+        version: 1,
+        code: 200,
+    });
+    for later in [scope, extension, keep] {
+        for heads in [vec![later, GUARD], vec![later, KEY], vec![later, GUARD, KEY]] {
+            assert_eq!(run_after(&mut log, &heads, &txn), MALFORMED, "{heads:?}");
+            assert_eq!(run_after(&mut log, &heads, &[1, 200]), unsupported, "{heads:?}");
+        }
+    }
+    let unsupported = Reply::Rejected(Rejection::Unsupported { version: 6, code: 81 });
+    for heads in [[extension, extension], [keep, extension]] {
+        assert_eq!(run_after(&mut log, &heads, &txn), unsupported, "{heads:?}");
+    }
 }
 
 /// The smallest model: a map and a counter.

@@ -6,13 +6,14 @@ use std::ops::Bound;
 use bytes::Bytes;
 use concord_core::expr::{Binary, Expr, Expression, Variable};
 use concord_core::limits::HISTORY_PAGE_MAX;
+use concord_core::request::Request;
 use concord_core::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use crate::store::model::{Event, Model, Records, Session};
-use crate::store::support::{restored, snapshot};
+use crate::store::support::{once, restored, snapshot};
 
 /// Few keys, so that they collide: two namespaces, a zero byte, a prefix of another, 0xff.
 const KEYS: [&[u8]; 7] = [b"a:1", b"a:2", b"b", b"b\0", b"b\0c", b"\xff", b"\xff\xff"];
@@ -22,14 +23,14 @@ enum Step {
     /// New requests of a session, which says that it has the replies below a point.
     Send {
         session: usize,
-        commands: Vec<Command>,
+        commands: Vec<Request>,
         acked: usize,
     },
     /// Requests sent before once more, from a point on, followed by new ones.
     Retry {
         session: usize,
         from: Index,
-        commands: Vec<Command>,
+        commands: Vec<Request>,
     },
     /// Only time.
     Tick { ms: u64 },
@@ -180,17 +181,16 @@ fn arb_lease() -> impl Strategy<Value = Command> {
 }
 
 /// A command, now and then under one of few idempotency keys, which therefore collide.
-fn arb_request() -> impl Strategy<Value = Command> {
+fn arb_request() -> impl Strategy<Value = Request> {
+    let increment = Command::Increment {
+        key: Key::copy_of(KEYS[0]).unwrap(),
+        delta: 1,
+        ttl: None,
+    };
     prop_oneof![
-        9 => arb_command(),
-        1 => (0_u8..3, arb_command()).prop_map(|(key, command)| Command::Idempotent {
-            key: IdempotencyKey::new(std::vec![key]).unwrap(),
-            command: Box::new(command),
-        }),
-        1 => (3_u8..5).prop_map(|key| Command::Idempotent {
-            key: IdempotencyKey::new(std::vec![key]).unwrap(),
-            command: Box::new(Command::Increment { key: Key::copy_of(KEYS[0]).unwrap(), delta: 1, ttl: None }),
-        }),
+        9 => arb_command().prop_map(Request::from),
+        1 => (0_u8..3, arb_command()).prop_map(|(key, command)| once([key], command)),
+        1 => (3_u8..5).prop_map(move |key| once([key], increment.clone())),
     ]
 }
 
@@ -334,20 +334,20 @@ impl World {
     }
 
     /// Sends what was sent from `from` on once more, then `commands`.
-    fn send(&mut self, id: usize, from: usize, commands: Vec<Command>, replies: &mut Vec<Reply>) -> Group {
+    fn send(&mut self, id: usize, from: usize, commands: Vec<Request>, replies: &mut Vec<Reply>) -> Group {
         let session = &mut self.sessions[id];
         let (packs, sent) = (self.packs, &mut self.sent);
-        let mut request = |command: &Command| {
+        let mut encode = |request: &Request| {
             *sent += 1;
-            let mut command = command.clone();
+            let mut request = request.clone();
             if packs && *sent % 2 == 0 {
-                command.each_value(&mut |value| value.pack(3));
+                request.command.each_value(&mut |value| value.pack(3));
             }
-            command.to_bytes()
+            request.to_bytes()
         };
         let mut requests: Vec<Bytes> = Vec::new();
         for (n, (command, reply)) in session.sent.iter().enumerate().skip(from) {
-            requests.push(request(command));
+            requests.push(encode(command));
             let is_acked = (n as u64 + 1) < session.acked_below;
             replies.push(if is_acked {
                 Reply::Rejected(Rejection::SessionExpired)
@@ -356,7 +356,7 @@ impl World {
             });
         }
         for command in commands {
-            requests.push(request(&command));
+            requests.push(encode(&command));
             let reply = self.model.apply(&command);
             replies.push(reply.clone());
             session.sent.push((command, reply));
@@ -578,7 +578,7 @@ fn check_history(steps: Vec<Step>, cut: &Index, packs: bool) -> Result<(), TestC
     world.index = 1;
     let first = Step::Send {
         session: 0,
-        commands: vec![configure(None)],
+        commands: vec![configure(None).into()],
         acked: 0,
     };
     let mut views = Vec::new();

@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use concord_core::limits::NAMESPACE_KEYS_EMPTIED_PER_BATCH;
 use concord_core::reply::{InvalidRequestReason, Quota};
+use concord_core::request::Request;
 use concord_core::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::store::support::{Log, key, put_command, restored, rev, snapshot, text};
+use crate::store::support::{Log, guarded, key, once, put_command, restored, rev, snapshot, text};
 
 const UNLIMITED: NamespaceQuota = NamespaceQuota::UNLIMITED;
 
@@ -66,17 +67,15 @@ fn put_many(pairs: &[(&str, &str)]) -> Command {
     }
 }
 
-fn of_tenant(tenant: &'static str, command: Command) -> Command {
-    Command::Guarded {
-        guard: Guard {
-            policy_revision: 1,
-            expires_at: None,
-            principal: PrincipalId::NOBODY,
-            is_confined: false,
-            tenant: Some(Bytes::from(tenant)),
-        },
-        command: Box::new(command),
-    }
+fn of_tenant(tenant: &'static str, request: impl Into<Request>) -> Request {
+    let guard = Guard {
+        policy_revision: 1,
+        expires_at: None,
+        principal: PrincipalId::NOBODY,
+        is_confined: false,
+        tenant: Some(Bytes::from(tenant)),
+    };
+    guarded(guard, request)
 }
 
 #[test]
@@ -120,7 +119,7 @@ fn from_the_tenth_version_a_timely_renewal_passes_a_spent_rate() {
         log.bytes(vec![ClusterVersion::known(version).unwrap().raise()]);
         limit(&mut log, "a", ops(1));
         let (lease, ttl) = (LeaseId::new(7), Millis::new(8_000));
-        let mut is_applied = |clock, command| {
+        let mut is_applied = |clock, command: Command| {
             log.tick(clock);
             !matches!(log.run(of_tenant("a", command)), Reply::Rejected(_))
         };
@@ -299,7 +298,7 @@ fn a_tenant_asks_as_often_as_it_may_by_the_replicated_clock() {
     };
     let refused = Reply::Rejected(Rejection::NotFound);
     assert_eq!(
-        log.batch(&[touch(), touch(), touch(), of_tenant("b", put_command("k", "v"))])[..3],
+        log.requests(&[touch(), touch(), touch(), of_tenant("b", put_command("k", "v"))])[..3],
         [refused.clone(), refused.clone(), limited(500)],
         "a refusal for another reason counts, too"
     );
@@ -316,17 +315,13 @@ fn a_tenant_asks_as_often_as_it_may_by_the_replicated_clock() {
         matches!(log.put("a:1", "v"), Reply::Written { .. }),
         "of no tenant"
     );
-    let once = |command| Command::Idempotent {
-        key: IdempotencyKey::new("k").unwrap(),
-        command: Box::new(command),
-    };
     assert_eq!(
-        log.run(of_tenant("a", once(put_command("a:2", "v")))),
+        log.run(of_tenant("a", once("k", put_command("a:2", "v")))),
         limited(500)
     );
     log.clock += 1_000;
     assert!(matches!(
-        log.run(of_tenant("a", once(put_command("a:3", "v")))),
+        log.run(of_tenant("a", once("k", put_command("a:3", "v")))),
         Reply::Written { .. }
     ));
 }

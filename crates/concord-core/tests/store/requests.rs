@@ -100,10 +100,7 @@ fn many_writes_displace_the_oldest_ids_and_no_idempotency_key() {
     let mut log = at_version(4);
     let (node, bytes) = (NodeId::new(1), Some(limits::STORE_BYTES_MIN));
     log.bytes(vec![settings::LimitChange::Capacity { node, bytes }.to_bytes()]);
-    let keyed = Command::Idempotent {
-        key: IdempotencyKey::new("day").unwrap(),
-        command: add_one("keyed").into(),
-    };
+    let keyed = once("day", add_one("keyed"));
     let oldest = with_id(add_one("oldest"), log.index, 0);
     let first = log.bytes(vec![keyed.to_bytes(), oldest.clone()]);
     let mut writes = 0;

@@ -10,7 +10,7 @@ use concord_core::limits::{RESTORE_IDLE_MS, RESTORE_INDEX_KEYS_PER_STEP, RESTORE
 use concord_core::reply::InvalidRequestReason;
 use concord_core::*;
 
-use crate::store::support::{Log, at, key, put_command, restored, rev, snapshot, text};
+use crate::store::support::{Log, at, key, once, put_command, restored, rev, snapshot, text};
 
 const ONE: RestoreId = RestoreId::new(1);
 const OTHER: RestoreId = RestoreId::new(2);
@@ -89,13 +89,6 @@ fn edit(revision: u64, name: &'static str) -> Command {
         record: Some(Bytes::from_static(b"record")),
     };
     Command::EditPolicy(PolicyChange::new(revision, vec![edit]))
-}
-
-fn once(name: &str, command: Command) -> Command {
-    Command::Idempotent {
-        key: IdempotencyKey::new(name.to_string()).unwrap(),
-        command: Box::new(command),
-    }
 }
 
 fn increment(key: &str) -> Command {

@@ -1,6 +1,7 @@
 //! Drives a store as a log would, and shortens what tests say often.
 
 use bytes::Bytes;
+use concord_core::request::Request;
 use concord_core::*;
 
 pub(crate) fn rev(revision: u64) -> Revision {
@@ -28,6 +29,20 @@ pub(crate) fn put_command(key: &str, value: &str) -> Command {
         condition: None,
         return_previous: false,
     }
+}
+
+/// Returns a command under an idempotency key.
+pub(crate) fn once(name: impl AsRef<[u8]>, command: Command) -> Request {
+    let key = IdempotencyKey::new(name.as_ref().to_vec()).unwrap();
+    let mut request = Request::from(command);
+    request.idempotency = Some(Idempotency::Key(key));
+    request
+}
+
+pub(crate) fn guarded(guard: Guard, request: impl Into<Request>) -> Request {
+    let mut request = request.into();
+    request.guard = Some(guard);
+    request
 }
 
 /// The chunks of a view's snapshot.
@@ -115,8 +130,12 @@ impl Log {
         self.bytes(commands.iter().map(Command::to_bytes).collect())
     }
 
-    pub(crate) fn run(&mut self, command: Command) -> Reply {
-        self.batch(&[command]).pop().unwrap()
+    pub(crate) fn requests(&mut self, requests: &[Request]) -> Vec<Reply> {
+        self.bytes(requests.iter().map(Request::to_bytes).collect())
+    }
+
+    pub(crate) fn run(&mut self, request: impl Into<Request>) -> Reply {
+        self.requests(&[request.into()]).pop().unwrap()
     }
 
     pub(crate) fn put(&mut self, key: &str, value: &str) -> Reply {

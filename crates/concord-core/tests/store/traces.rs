@@ -6,35 +6,28 @@ use concord_core::reply::InvalidRequestReason;
 use concord_core::trace::TraceContext;
 use concord_core::*;
 
-use crate::store::support::{Log, put_command, snapshot};
+use crate::store::support::{Log, once, put_command, snapshot};
 
 fn context(span_id: u64) -> TraceContext {
     TraceContext::new(7, span_id).unwrap()
 }
 
-fn once(command: Command) -> Command {
-    let key = IdempotencyKey::new("once").unwrap();
-    Command::Idempotent {
-        key,
-        command: Box::new(command),
-    }
-}
-
 /// D-TRC-1: the context crosses consensus in the proposal, and changes nothing there.
 #[test]
 fn a_traced_request_does_what_the_request_does() {
-    let commands = [
-        put_command("a", "1"),
-        once(put_command("b", "2")),
+    let requests = [
+        put_command("a", "1").into(),
+        once("once", put_command("b", "2")),
         Command::Increment {
             key: Key::try_from("a").unwrap(),
             delta: 1,
             ttl: None,
-        },
+        }
+        .into(),
     ];
     let (mut bare, mut traced) = (Log::new(), Log::new());
-    for (span_id, command) in (1..).zip(&commands) {
-        let request = command.to_bytes();
+    for (span_id, request) in (1..).zip(&requests) {
+        let request = request.to_bytes();
         let wrapped = context(span_id).wrap(&request);
         assert_eq!(Store::trace_of(&wrapped), Some(context(span_id)));
         assert_eq!(Store::trace_of(&request), None);
@@ -46,7 +39,7 @@ fn a_traced_request_does_what_the_request_does() {
 #[test]
 fn a_request_repeated_in_another_trace_is_applied_once() {
     let mut log = Log::new();
-    let request = once(put_command("k", "v")).to_bytes();
+    let request = once("once", put_command("k", "v")).to_bytes();
     let first = log.bytes(vec![context(1).wrap(&request)]);
     assert_eq!(log.bytes(vec![context(2).wrap(&request)]), first);
     assert_eq!(log.bytes(vec![request]), first);

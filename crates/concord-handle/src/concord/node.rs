@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use concord_auth::{AdminAction, Permission, Permissions, Read};
-use concord_core::command::Command;
 use concord_core::ids::{NodeId, Revision};
 use concord_core::options::{CompressionMode, ReadPlan};
 use concord_core::reply::Reply;
+use concord_core::request::Request;
 use concord_core::view::Statistics;
 use concord_node::authorizer::Caller;
 use concord_node::backup::Backups;
@@ -322,9 +322,13 @@ impl Concord {
     ///
     /// Those of [`Concord::put`], and the rejections of the command.
     #[doc(hidden)]
-    pub async fn perform(&self, command: Command, timeout: Duration) -> Result<Reply, Error> {
+    pub async fn perform(
+        &self,
+        request: impl Into<Request> + Send,
+        timeout: Duration,
+    ) -> Result<Reply, Error> {
         self.node()?
-            .perform(command, CompressionMode::Configured, timeout)
+            .perform(request, CompressionMode::Configured, timeout)
             .await
     }
 

@@ -22,10 +22,10 @@ use std::time::Duration;
 use concord_auth::Read;
 use concord_auth::policy::KeyedRequest;
 use concord_core::IdempotencyKey;
-use concord_core::command::Command;
 use concord_core::opaque::Opaque;
 use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
 use concord_core::reply::Reply;
+use concord_core::request::Request;
 use concord_raft::{NodeStatus, StopReason};
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::runtime::Handle;
@@ -197,11 +197,11 @@ impl LocalNode {
     /// The rejection of the command, or the reason why it was not applied. Only `outcome_unknown` may have written.
     pub fn perform(
         &self,
-        command: Command,
+        request: impl Into<Request> + Send,
         packing: CompressionMode,
         timeout: Duration,
     ) -> impl Future<Output = Result<Reply, Error>> + Send {
-        self.service().perform(&self.caller, command, packing, timeout)
+        self.service().perform(&self.caller, request, packing, timeout)
     }
 
     /// Returns a view for a request about `subject`. The caller may read only what `request` names.

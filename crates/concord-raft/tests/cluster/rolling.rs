@@ -8,9 +8,10 @@ use bytes::Bytes;
 use concord_core::key::Key;
 use concord_core::machine::Machine;
 use concord_core::reply::Reply;
+use concord_core::request::Request;
 use concord_core::store::Store;
 use concord_core::version::MachineVersion;
-use concord_core::{Command, IdempotencyKey};
+use concord_core::{Command, Idempotency, IdempotencyKey};
 use concord_raft::{ErrorKind, Node, ReadConsistency};
 use tokio::time::Instant;
 
@@ -78,8 +79,9 @@ impl Program {
             ttl: None,
         };
         let key = IdempotencyKey::new(format!("{}/{count}", self.number)).unwrap();
-        let command = Box::new(command);
-        Command::Idempotent { key, command }.to_bytes()
+        let mut request = Request::from(command);
+        request.idempotency = Some(Idempotency::Key(key));
+        request.to_bytes()
     }
 
     async fn ask<T, E: Kinded, F: Future<Output = Result<T, E>>>(

@@ -14,8 +14,9 @@ use bytes::Bytes;
 use concord_core::batch::Batch;
 use concord_core::ids::{LogIndex, Term};
 use concord_core::machine::{Machine as _, Meta};
+use concord_core::request::Request;
 use concord_core::trace::TraceContext;
-use concord_core::{Command, MachineVersion, Store};
+use concord_core::{MachineVersion, Store};
 use concord_kv::PeerConfig;
 use concord_kv::backup::RestoreOptions;
 use concord_raft::DataDirectory;
@@ -338,10 +339,10 @@ fn note_kinds(request: &Bytes, kinds: &mut BTreeSet<u8>) {
         return note_kinds(&request.slice(TRACE_BYTES..), kinds);
     }
     // The request that raises the machine version is no command.
-    if let Ok(Command::Idempotent { command, .. } | Command::Guarded { command, .. }) =
-        Command::decode(request)
+    if let Ok(mut inner) = Request::decode(request)
+        && (inner.guard.take().is_some() || inner.idempotency.take().is_some())
     {
-        note_kinds(&command.to_bytes(), kinds);
+        note_kinds(&inner.to_bytes(), kinds);
     }
 }
 

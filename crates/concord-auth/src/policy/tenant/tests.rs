@@ -112,8 +112,9 @@ impl Log {
         let principal = self.who(byte);
         let command = authorize(&principal, put(key)).unwrap().into_request();
         let guard = principal.guard(self.view().policy_revision()).unwrap();
-        let command = Box::new(command);
-        self.run(&Command::Guarded { guard, command })
+        let mut request = concord_core::request::Request::from(command);
+        request.guard = Some(guard);
+        self.apply(false, vec![request.to_bytes()]).pop().unwrap()
     }
 }
 

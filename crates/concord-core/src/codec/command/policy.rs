@@ -1,6 +1,5 @@
 //! The byte form of policy changes and of guards.
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -13,7 +12,6 @@ use crate::ids::Timestamp;
 use crate::limits::KEY_BYTES_MAX;
 use crate::namespace::{NamespaceEdit, decode_quota, encode_quota};
 use crate::policy::{Guard, PolicyChange, PolicyEdit, PrincipalId};
-use crate::version::MachineVersion;
 
 /// Set if an edit writes a record; otherwise it deletes one.
 const WRITES: u8 = 0x01;
@@ -182,22 +180,4 @@ impl Guard {
         }
         Ok((guard, request))
     }
-}
-
-/// Decodes the request after a guard, which must not have a guard itself.
-pub(super) fn decode_guarded(
-    whole: &Bytes,
-    reader: &mut Reader<'_>,
-    machine: MachineVersion,
-) -> Result<Command, CommandError> {
-    let Some((guard, request)) = Guard::take_off(whole)? else {
-        return Err(reader.error("missing guard").into());
-    };
-    reader.rest();
-    let command = Box::new(Command::decode_within(
-        &request,
-        machine,
-        reader.expression_bytes_left(),
-    )?);
-    Ok(Command::Guarded { guard, command })
 }

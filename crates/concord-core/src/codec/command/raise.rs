@@ -97,9 +97,9 @@ mod tests {
     use crate::idempotency::IdempotencyKey;
     use crate::ids::Revision;
     use crate::policy::PrincipalId;
+    use crate::request::{Idempotency, Request};
     use crate::trace::TraceContext;
     use crate::{Command, Key};
-    use alloc::boxed::Box;
 
     #[test]
     fn it_reads_back_and_nothing_shorter_does() {
@@ -124,10 +124,6 @@ mod tests {
             return_previous: false,
         };
         let delete_len = delete.to_bytes().len();
-        let once = Command::Idempotent {
-            key: IdempotencyKey::new(Bytes::from_static(b"name")).unwrap(),
-            command: Box::new(delete),
-        };
         let guard = Guard {
             policy_revision: 300,
             expires_at: None,
@@ -135,13 +131,14 @@ mod tests {
             is_confined: true,
             tenant: Some(Bytes::from_static(b"tenant:")),
         };
-        let guarded = Command::Guarded {
-            guard,
-            command: Box::new(once),
+        let key = IdempotencyKey::new(Bytes::from_static(b"name")).unwrap();
+        let request = Request {
+            trace: TraceContext::new(7, 9),
+            guard: Some(guard),
+            idempotency: Some(Idempotency::Key(key)),
+            ..delete.into()
         };
-        let mut traced = Vec::new();
-        trace::encode_head(TraceContext::new(7, 9).unwrap(), &mut traced);
-        guarded.encode(&mut traced);
+        let mut traced = request.to_bytes().to_vec();
         assert_eq!(needs(&Bytes::from(traced.clone())), MachineVersion::BASE);
         // The innermost request, of a future version.
         let at = traced.len() - delete_len;

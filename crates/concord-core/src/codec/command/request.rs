@@ -185,18 +185,18 @@ const fn version_that_keeps(command: &Command) -> u8 {
     }
 }
 
-pub(super) fn encode_key(key: &IdempotencyKey, out: &mut Vec<u8>) {
+fn encode_key(key: &IdempotencyKey, out: &mut Vec<u8>) {
     out.extend_from_slice(&[VERSION, IDEMPOTENT, 0]);
     writer::bytes(key.as_bytes(), out);
 }
 
-pub(super) fn decode_key(reader: &mut Reader<'_>, whole: &Bytes) -> Result<IdempotencyKey, CommandError> {
+fn decode_key(reader: &mut Reader<'_>, whole: &Bytes) -> Result<IdempotencyKey, CommandError> {
     decode_flags(reader, 0)?;
     Ok(IdempotencyKey::new(reader.shared(whole)?)?)
 }
 
 /// Returns the request after an idempotency key or a write id.
-pub(super) fn named<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], CommandError> {
+fn named<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], CommandError> {
     let request = reader.rest();
     // A guard is always outermost. A policy change states its expected revision, and its rejection must not
     // be remembered. The steps of a restore have ids and numbers of their own.
@@ -204,4 +204,27 @@ pub(super) fn named<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], CommandErro
         return Err(reader.error("request without an idempotency key").into());
     }
     Ok(request)
+}
+
+/// Rejects a guard or an idempotency key that stands where the command belongs. `reader` is after its kind.
+///
+/// The rejection is a replicated reply, so it must never change (I24). An error in the head or in the rest comes first,
+/// and otherwise the request is malformed.
+#[cold]
+pub(super) fn reject_misplaced_head(
+    reader: &mut Reader<'_>,
+    whole: &Bytes,
+    machine: MachineVersion,
+) -> Result<Command, CommandError> {
+    let rest = match Guard::take_off(whole)? {
+        Some((_, rest)) => rest,
+        None => {
+            decode_key(reader, whole)?;
+            whole.slice_ref(named(reader)?)
+        }
+    };
+    Command::decode_within(&rest, machine, reader.expression_bytes_left())?;
+    Err(reader
+        .error("guard or idempotency key instead of a command")
+        .into())
 }

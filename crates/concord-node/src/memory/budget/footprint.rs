@@ -109,7 +109,6 @@ impl Footprint {
                 step: RestoreStep::Piece { bytes, .. },
                 ..
             } => self.bytes = bytes.len(),
-            Command::Idempotent { command, .. } | Command::Guarded { command, .. } => self.add(command, view),
             Command::Restore { .. }
             | Command::Compact { .. }
             | Command::Configure(_)

@@ -75,9 +75,7 @@ impl Reserve {
 
 #[cfg(test)]
 mod tests {
-    use concord_core::{
-        Command, IdempotencyKey, Key, Keys, LeaseId, Lifetime, Operation, PolicyChange, TouchItem, Txn,
-    };
+    use concord_core::{Command, Key, Keys, LeaseId, Lifetime, Operation, PolicyChange, TouchItem, Txn};
 
     use super::*;
 
@@ -106,23 +104,12 @@ mod tests {
     #[test]
     fn only_what_takes_data_away_goes_on() {
         let nested = |inner| Command::Txn(txn(vec![delete(), Operation::Txn(txn(vec![inner]))]));
-        let once = |command| Command::Idempotent {
-            key: IdempotencyKey::new("once").unwrap(),
-            command: Box::new(command),
-        };
         let lease = LeaseId::new(1);
-        let goes_on = [
-            nested(delete()),
-            once(nested(delete())),
-            Command::LeaseRevoke { lease },
-        ];
-        let is_refused = [nested(touch()), once(nested(touch()))];
+        let goes_on = [nested(delete()), Command::LeaseRevoke { lease }];
         for command in &goes_on {
             assert_eq!(command.facts().space, Space::Frees, "{command:?}");
         }
-        for command in &is_refused {
-            assert_eq!(command.facts().space, Space::Adds, "{command:?}");
-        }
+        assert_eq!(nested(touch()).facts().space, Space::Adds);
     }
 
     #[tokio::test(start_paused = true)]

@@ -10,9 +10,11 @@ use concord_checks::random::Random;
 use concord_core::expr::{Binary, Expr, Variable};
 use concord_core::ids::{LeaseId, Millis, Revision};
 use concord_core::index::{Extractor, IndexDefinition, IndexName};
+use concord_core::request::Request;
 use concord_core::{
-    Command, Compare, Condition, Expression, Filter, IdempotencyKey, Key, KeyRange, Keys, Lifetime,
-    NamespaceQuota, Operation, Operator, PutItem, ReadView, Record, Reply, Test, TouchItem, Txn, Value,
+    Command, Compare, Condition, Expression, Filter, Idempotency, IdempotencyKey, Key, KeyRange, Keys,
+    Lifetime, NamespaceQuota, Operation, Operator, PutItem, ReadView, Record, Reply, Test, TouchItem, Txn,
+    Value,
 };
 
 use super::{Client, weighted};
@@ -456,27 +458,26 @@ impl Client {
             next_value: value,
         }
         .command(kind);
-        let Some(mut command) = command else {
+        let Some(command) = command else {
             if random.chance(50) {
                 return self.query(random).await;
             }
             return self.read_all(data.all_keys()).await;
         };
-        if let Command::Compact { revision } = &command {
+        let mut request = Request::from(command);
+        if let Command::Compact { revision } = &request.command {
             self.watches.compaction_requested(revision.get());
-        } else if random.chance(30) && !matches!(command, Command::LeaseGrant { .. }) {
+        } else if random.chance(30) && !matches!(request.command, Command::LeaseGrant { .. }) {
             // Every request has its own value, so its key is unique. Some requests use the key of an earlier one, and
             // must be rejected if that one was applied. Without a value, both could be the same request.
             let mut has_value = false;
-            command.each_value(&mut |_| has_value = true);
+            request.command.each_value(&mut |_| has_value = true);
             let is_reused = has_value && random.chance(10);
             let number = value - i64::from(is_reused) * 1_000;
-            command = Command::Idempotent {
-                key: IdempotencyKey::new(format!("request {number}")).expect("a short name"),
-                command: Box::new(command),
-            };
+            let key = IdempotencyKey::new(format!("request {number}")).expect("a short name");
+            request.idempotency = Some(Idempotency::Key(key));
         }
-        if let Answer::Reply(Reply::LeaseGranted { lease, .. }) = self.send(command).await {
+        if let Answer::Reply(Reply::LeaseGranted { lease, .. }) = self.send(request).await {
             let mut leases = self.leases.lock();
             if leases.len() == LEASES_KEPT {
                 leases.remove(0);

@@ -5,6 +5,7 @@ use concord_checks::{model, register};
 use concord_core::error::Detail;
 use concord_core::ids::LeaseId;
 use concord_core::reply::Quota;
+use concord_core::request::Request;
 use concord_core::{Command, Key, Rejection, Reply};
 use concord_kv::read::{Entry, ReadConsistency};
 use concord_kv::{Concord, Error, ErrorKind};
@@ -109,14 +110,15 @@ impl Client {
         answer
     }
 
-    /// Sends a command as it is. Only an embedded handle can do that.
-    pub(super) async fn send(&self, command: Command) -> Answer {
+    /// Sends a request as it is. Only an embedded handle can do that.
+    pub(super) async fn send(&self, request: impl Into<Request>) -> Answer {
+        let request: Request = request.into();
         let perform = async || {
             self.local
-                .perform(command.clone(), self.local.request_timeout())
+                .perform(request.clone(), self.local.request_timeout())
                 .await
         };
-        let is_named = matches!(command, Command::Idempotent { .. });
+        let is_named = request.idempotency.is_some();
         let send = async {
             match perform().await {
                 // With an idempotency key, the request can be retried. It still applies once.
@@ -133,7 +135,7 @@ impl Client {
                 outcome => outcome,
             }
         };
-        self.record(command.clone(), send).await
+        self.record(request.command.clone(), send).await
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other actions are all alike")]
