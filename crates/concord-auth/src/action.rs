@@ -341,9 +341,7 @@ impl Request for Command {
             // A filter reads stored records, and the answer contains the number of matches.
             Self::DeleteWhere { filter, .. } => ask(Place::Range(&reach(filter)), with_read(DELETE, true)),
             Self::Undo(undo) => demands_of_undo(undo, ask),
-            // The answer to an empty transaction still contains the revision.
-            Self::Txn(txn) if is_empty(txn) => ask(Place::Anywhere, READ),
-            Self::Txn(txn) => demands_of(txn, ask),
+            Self::Txn(txn) => demands_of_outermost(txn, ask),
             // A new lease has no keys. Any caller that may write at least one key may grant a lease.
             Self::LeaseGrant { .. } => ask(Place::Anywhere, WRITE),
             // The lease may hold keys of other callers. The state machine restricts callers with narrowed
@@ -380,7 +378,8 @@ impl Request for Command {
     }
 }
 
-/// No part of the envelope grants a right. Only the extension of a transaction needs one.
+/// No part of the envelope grants a right. The answer to a retry may be that of an earlier request, but only of an
+/// identical one.
 impl Request for concord_core::request::Request {
     fn action(&self) -> Action {
         self.command.action()
@@ -388,16 +387,6 @@ impl Request for concord_core::request::Request {
 
     fn demands(&self, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
         self.command.demands(ask);
-        if let Some(extension) = &self.extension {
-            extension
-                .ranges()
-                .for_each(|range| ask(Place::Range(range), READ));
-            // Whether a sum overflows shows the stored number.
-            extension.adds.iter().for_each(|key| ask(at(key), READ));
-            if extension.new_lease.is_some() {
-                ask(Place::Anywhere, WRITE);
-            }
-        }
     }
 
     fn part(&self, asked_before: usize) -> Vec<(RequestPart, usize)> {
@@ -532,6 +521,27 @@ fn reach(filter: &Filter) -> KeyRange {
         KeyTest::Suffix(_) | KeyTest::Contains(_) | KeyTest::Pattern(_) => None,
     });
     globs.fold(filter.range().clone(), |range, glob| range.intersection(&glob))
+}
+
+/// Asks for the permissions of a transaction that is not nested, and then for those of its extension.
+fn demands_of_outermost(txn: &Txn, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
+    if is_empty(txn) {
+        // The answer to an empty transaction still contains the revision.
+        ask(Place::Anywhere, READ);
+    } else {
+        demands_of(txn, ask);
+    }
+    let Some(extension) = &txn.extension else {
+        return;
+    };
+    extension
+        .ranges()
+        .for_each(|range| ask(Place::Range(range), READ));
+    // Whether a sum overflows shows the stored number.
+    extension.adds.iter().for_each(|key| ask(at(key), READ));
+    if extension.new_lease.is_some() {
+        ask(Place::Anywhere, WRITE);
+    }
 }
 
 /// Asks for the permissions of both branches of a transaction, also of nested ones. The choice of the branch

@@ -241,6 +241,10 @@ pub(crate) fn check_operations(txn: &Txn, value_bytes_max: u64) -> Result<(), Re
     let check = |operation: &Operation| match operation {
         Operation::Put { item, .. } => check_put(item, value_bytes_max),
         Operation::Touch(item) => check_lifetime(item.lifetime),
+        Operation::Txn(nested) if nested.extension.is_some() => {
+            let reason = InvalidRequestReason::Malformed;
+            Err(Rejection::InvalidRequest { reason })
+        }
         Operation::Txn(nested) => check_operations(nested, value_bytes_max),
         Operation::Get { .. } | Operation::Delete { .. } => Ok(()),
     };

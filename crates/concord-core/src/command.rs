@@ -16,6 +16,7 @@ use crate::restore::{RestoreId, RestoreStep};
 use crate::settings::Settings;
 use crate::subscription::SubscriptionName;
 use crate::txn::Txn;
+use crate::txn::extension::Extension;
 use crate::undo::Undo;
 use crate::value::{StoredRef, StoredValue, Value};
 
@@ -175,6 +176,19 @@ pub enum Command {
     },
     /// Gives keys an earlier state, at one revision: see [`crate::undo`]. Only a node plans this command.
     Undo(Box<Undo>),
+}
+
+impl Command {
+    /// Returns the extension of a transaction. `None` for other commands.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn extension(&self) -> Option<&Extension> {
+        let Self::Txn(txn) = self else {
+            return None;
+        };
+        txn.extension.as_deref()
+    }
 }
 
 /// One item of [`Command::PutMany`].

@@ -1,7 +1,7 @@
 //! A command in its envelope: everything that the log keeps of one request.
 //!
 //! ```text
-//!   trace context │ guard │ idempotency key or write id │ scope │ extension │ keeps the lifetime │ command
+//!   trace context │ guard │ idempotency key or write id │ scope │ keeps the lifetime │ command
 //! ```
 //!
 //! Every part but the command is optional.
@@ -17,7 +17,6 @@ use crate::policy::Guard;
 use crate::reply::{InvalidRequestReason, Rejection};
 use crate::settings::Scope;
 use crate::trace::TraceContext;
-use crate::txn::extension::Extension;
 
 /// A command with the parts that say for whom and how often it applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,9 +31,6 @@ pub struct Request {
     pub idempotency: Option<Idempotency>,
     /// The settings to which a [`Command::Configure`] is limited, from machine version 10.
     pub(crate) scope: Option<Box<Scope>>,
-    /// The lookups, counts and adds of a transaction, from machine version 6.
-    #[doc(hidden)]
-    pub extension: Option<Box<Extension>>,
     /// Whether the key keeps its deadline or lease. Only for a put with [`Lifetime::Forever`], from machine version 4.
     /// From machine version 5, also for a transaction: it then applies to each such put.
     pub keeps_lifetime: bool,
@@ -78,7 +74,6 @@ impl From<Command> for Request {
             guard: None,
             idempotency: None,
             scope: None,
-            extension: None,
             keeps_lifetime: false,
             is_wide: false,
             command,
@@ -113,7 +108,6 @@ impl Request {
         let command = &self.command;
         if self.idempotency.is_some() && command.facts().is_internal && !matches!(command, Command::Undo(_))
             || self.scope.is_some() && !matches!(command, Command::Configure(_))
-            || self.extension.is_some() && !matches!(command, Command::Txn(_))
             || self.keeps_lifetime && !can_keep_lifetime(command)
         {
             let reason = InvalidRequestReason::Malformed;

@@ -306,7 +306,7 @@ impl Store {
             Command::DeleteMany { keys } => self.delete_many(&keys),
             Command::TouchMany { items } => self.touch_many(&items),
             Command::DeleteWhere { filter, limit } => self.delete_where(&filter, limit),
-            Command::Txn(txn) => self.txn(&txn, request.extension.as_deref(), keeps_lifetime),
+            Command::Txn(txn) => self.txn(&txn, keeps_lifetime),
             Command::LeaseGrant { lease, ttl } => self.lease_grant(lease, ttl),
             Command::LeaseKeepAlive { lease } => self.lease_keep_alive(lease),
             Command::LeaseRevoke { lease } => self.lease_revoke(lease),

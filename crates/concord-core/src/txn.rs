@@ -7,8 +7,10 @@
 #[doc(hidden)]
 pub mod extension;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use self::extension::Extension;
 use crate::command::{PutItem, TouchItem};
 use crate::expr::Expression;
 use crate::ids::{LeaseId, Revision};
@@ -29,6 +31,9 @@ pub struct Txn {
     /// Performed if a compare does not hold. At most
     /// [`TXN_OPERATIONS_MAX`](crate::limits::TXN_OPERATIONS_MAX).
     pub failure: Vec<Operation>,
+    /// Lookups, counts and adds, from machine version 6. A nested transaction with an extension is malformed.
+    #[doc(hidden)]
+    pub extension: Option<Box<Extension>>,
 }
 
 /// One key or a range of keys.

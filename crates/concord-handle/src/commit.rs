@@ -168,10 +168,10 @@ impl<'a> Commit<'a> {
             success: writes.operations(RequestPart::Success, &self.success, true)?,
             failure: writes.operations(RequestPart::Failure, &self.failure, false)?,
             compares: Vec::new(),
+            extension: Some(Box::new(extension)),
         };
         let mut request = Request::from(Command::Txn(txn));
         request.keeps_lifetime = writes.keeps_lifetime;
-        request.extension = Some(Box::new(extension));
         if let Some(key) = &options.idempotency_key {
             if self.has_jobs() {
                 return Err(Error::invalid_request(
@@ -259,7 +259,7 @@ impl<'a> Commit<'a> {
 
 /// Gives a request the limit of a closure's commit.
 fn admitted(mut request: Request) -> Result<Request, Error> {
-    let conditions = request.extension.as_deref().map_or(0, Extension::conditions);
+    let conditions = request.command.extension().map_or(0, Extension::conditions);
     if matches!(&request.command, Command::Txn(txn) if parts(txn) + conditions > TRANSACTION_PARTS_MAX) {
         return Err(too_many_parts());
     }

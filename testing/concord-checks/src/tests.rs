@@ -370,6 +370,7 @@ fn correct_history() -> (Vec<Request>, Ledger) {
             }],
             success: vec![put_item("b", "2"), put_item("c", "3")],
             failure: Vec::new(),
+            extension: None,
         }),
         Command::Delete {
             key: key("a"),
@@ -512,6 +513,7 @@ fn an_answer_that_fits_two_revisions_leaves_one_for_another_request() {
             compares: Vec::new(),
             success: vec![put, delete],
             failure: Vec::new(),
+            extension: None,
         }),
     ];
     let (view, replies) = store_after(&commands);

@@ -43,11 +43,13 @@ fn a_denial_names_the_part() {
         compares: vec![absent("a")],
         success: vec![remove("a")],
         failure: vec![remove("a:1"), remove("b:1")],
+        extension: None,
     };
     let outer = Txn {
         compares: vec![absent("a"), absent("a:b")],
         success: vec![remove("a")],
         failure: vec![remove("a"), Operation::Txn(inner)],
+        extension: None,
     };
     let path = [(RequestPart::Failure, 1), (RequestPart::Failure, 1)];
     assert_eq!(part(Command::Txn(outer.clone())), path);
@@ -161,6 +163,7 @@ fn arb_txn(operation: impl Strategy<Value = Operation> + Clone) -> impl Strategy
         compares,
         success,
         failure,
+        extension: None,
     })
 }
 

@@ -33,6 +33,7 @@ use crate::key::{InvalidKey, Key, check_length, longest_key};
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
 use crate::settings::{Compaction, Settings};
 use crate::txn::Operation;
+use crate::txn::extension::Extension;
 use crate::value::{InvalidValue, StoredRef, StoredValue, ValueFormat, check_packed, check_value};
 use crate::version::MachineVersion;
 
@@ -229,6 +230,13 @@ impl Command {
 
     /// Appends the command in its log form.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if let Some(extension) = self.extension() {
+            extension.encode(out);
+        }
+        self.encode_without_extension(out);
+    }
+
+    fn encode_without_extension(&self, out: &mut Vec<u8>) {
         let start = out.len();
         self.encode_as_first_version(out);
         if self.needs_fourth()
@@ -349,9 +357,24 @@ impl Command {
     ///
     /// Like [`Command::decode`].
     pub(crate) fn decode_at(bytes: &Bytes, machine: MachineVersion) -> Result<Self, CommandError> {
-        Self::decode_within(bytes, machine, usize::MAX)
+        let Some((extension, rest)) = Extension::take_off(bytes, bytes, machine)? else {
+            return Self::decode_within(bytes, machine, usize::MAX);
+        };
+        let mut command = Self::decode_within(&bytes.slice_ref(rest), machine, usize::MAX)?;
+        command.set_extension(extension, &Reader::new(bytes))?;
+        Ok(command)
     }
 
+    /// Gives a transaction the extension that has preceded it.
+    fn set_extension(&mut self, extension: Box<Extension>, reader: &Reader<'_>) -> Result<(), DecodeError> {
+        let Self::Txn(txn) = self else {
+            return Err(reader.error("only a transaction has an extension"));
+        };
+        txn.extension = Some(extension);
+        Ok(())
+    }
+
+    /// Decodes the bytes after all heads.
     #[inline]
     fn decode_within(
         bytes: &Bytes,

@@ -21,7 +21,6 @@ use crate::limits::{
 use crate::mutants::mutant;
 use crate::record::{RecordRef, StoredRecord};
 use crate::reply::{BatchUnit, InvalidValueReason, Rejection, Reply, RequestPart, TouchOutcome};
-use crate::txn::extension::Extension;
 use crate::txn::{Compare, Keys, Operation, OperationResult, Operator, Test, Txn, TxnOutcome};
 use crate::value::{Value, ValueFormat};
 use crate::version::MachineVersion;
@@ -79,14 +78,10 @@ impl Budget {
 }
 
 impl Store {
-    pub(super) fn txn(
-        &mut self,
-        txn: &Txn,
-        extension: Option<&Extension>,
-        keeps_lifetime: bool,
-    ) -> Result<Reply, Rejection> {
+    pub(super) fn txn(&mut self, txn: &Txn, keeps_lifetime: bool) -> Result<Reply, Rejection> {
         // Decoding has already checked the structure.
         check_operations(txn, self.state.settings.value_bytes_max)?;
+        let extension = txn.extension.as_deref();
         if let Some(range) = only_deleted_range(txn)
             && extension.is_none()
             && self.state.version.version >= MachineVersion::FOURTH

@@ -1,7 +1,6 @@
 //! What the commit of a closure needs beyond compares and steps, from machine version 6 on.
 //!
-//! It is a part of the [request](crate::request::Request), because the types of a transaction are released and cannot get
-//! new variants. Not here: how apply checks it (`store/txn/checks.rs`).
+//! Only the outermost transaction of a request can have one. Not here: how apply checks it (`store/txn/checks.rs`).
 
 use alloc::vec::Vec;
 

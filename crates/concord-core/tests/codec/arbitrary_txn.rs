@@ -72,6 +72,7 @@ fn with(operation: BoxedStrategy<Operation>) -> impl Strategy<Value = Txn> {
         compares,
         success,
         failure,
+        extension: None,
     })
 }
 

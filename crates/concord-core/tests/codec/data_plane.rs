@@ -162,6 +162,7 @@ fn txn(item: PutItem, touch: TouchItem) -> Txn {
         success: vec![],
         failure: operations.clone(),
         compares: vec![],
+        extension: None,
     };
     Txn {
         compares: vec![
@@ -174,6 +175,7 @@ fn txn(item: PutItem, touch: TouchItem) -> Txn {
         ],
         success: operations,
         failure: vec![Operation::Txn(nested)],
+        extension: None,
     }
 }
 

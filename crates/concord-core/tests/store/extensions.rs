@@ -39,21 +39,29 @@ fn commit(view: &ReadView) -> Request {
         value: Value::integer(2).into(),
         lifetime: Lifetime::Forever,
     };
+    let extension = Extension::new(
+        view.revision(),
+        vec![rules.check(keys, part, 0)],
+        vec![(KeyRange::prefix("c:"), 0)],
+        vec![key("n")],
+    );
     let mut request = Request::from(Command::Txn(Txn {
         success: vec![Operation::Put {
             item,
             return_previous: false,
         }],
+        extension: Some(Box::new(extension)),
         ..Txn::default()
     }));
     request.keeps_lifetime = true;
-    request.extension = Some(Box::new(Extension::new(
-        view.revision(),
-        vec![rules.check(keys, part, 0)],
-        vec![(KeyRange::prefix("c:"), 0)],
-        vec![key("n")],
-    )));
     request
+}
+
+fn txn_of(request: &mut Request) -> &mut Txn {
+    let Command::Txn(txn) = &mut request.command else {
+        panic!("not a transaction");
+    };
+    txn
 }
 
 fn succeeds(log: &mut Log, request: &Request) -> bool {
@@ -89,6 +97,19 @@ fn an_extension_keeps_its_bytes_and_needs_the_sixth_version() {
 }
 
 #[test]
+fn a_nested_transaction_with_an_extension_is_rejected_with_or_without_a_check() {
+    let mut log = indexed(MachineVersion::SIXTH, "t:");
+    let nested = txn_of(&mut commit(&log.view())).clone();
+    let request = Request::from(Command::Txn(Txn {
+        success: vec![Operation::Txn(nested)],
+        ..Txn::default()
+    }));
+    let rejection = request.check(u64::MAX).unwrap_err();
+    assert_eq!(log.run(request), Reply::Rejected(rejection));
+    assert!(log.view().is_empty());
+}
+
+#[test]
 fn an_add_keeps_the_format_and_the_deadline_and_a_false_condition_prevents_it() {
     for new_key in ["t:1", "c:1"] {
         let mut log = indexed(MachineVersion::SIXTH, "t:");
@@ -116,7 +137,7 @@ fn a_lookup_that_cannot_be_checked_is_false() {
             "large rows" => {
                 let rules = log.view().index_rules(&name(), &KeyRange::all()).unwrap();
                 let nothing = rules.check(KeyRange::prefix("t:"), KeyRange::between("", ""), 0);
-                request.extension.as_mut().unwrap().lookups = vec![nothing; 200];
+                txn_of(&mut request).extension.as_mut().unwrap().lookups = vec![nothing; 200];
                 assert!(succeeds(&mut log, &request));
                 log.put("t:1", &"x".repeat(100_000));
             }
@@ -138,12 +159,12 @@ fn granting(keys: &[&str]) -> Bytes {
         },
         return_previous: false,
     };
-    let mut request = Request::from(Command::Txn(Txn {
+    let command = Command::Txn(Txn {
         success: keys.iter().map(put).collect(),
+        extension: Some(Box::new(Extension::granting(LeaseId::new(7), Millis::new(5_000)))),
         ..Txn::default()
-    }));
-    request.extension = Some(Box::new(Extension::granting(LeaseId::new(7), Millis::new(5_000))));
-    request.to_bytes()
+    });
+    command.to_bytes()
 }
 
 #[test]
@@ -151,6 +172,7 @@ fn a_grant_in_a_transaction_keeps_its_bytes_and_needs_the_tenth_version() {
     let bytes = granting(&["a"]);
     assert_eq!(format!("{bytes:x}"), "0a5101000000078827010a00010221016107017600");
     assert_eq!(Request::decode(&bytes).unwrap().to_bytes(), bytes);
+    assert_eq!(Command::decode(&bytes).unwrap().to_bytes(), bytes);
     assert_eq!(Store::needs(&bytes), MachineVersion::TENTH);
     assert!((0..bytes.len()).all(|cut| Request::decode(&bytes.slice(..cut)).is_err()));
     let mut log = indexed(MachineVersion::NINTH, "t:");

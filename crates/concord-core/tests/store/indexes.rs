@@ -94,6 +94,7 @@ fn txn(deleted: &[Key], items: Vec<PutItem>) -> Command {
             .chain(items.into_iter().map(put))
             .collect(),
         failure: vec![],
+        extension: None,
     })
 }
 

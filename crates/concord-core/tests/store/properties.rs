@@ -168,6 +168,7 @@ fn arb_txn(operation: BoxedStrategy<Operation>) -> impl Strategy<Value = Txn> {
         compares,
         success,
         failure,
+        extension: None,
     })
 }
 

@@ -93,6 +93,7 @@ fn a_transfer_happens_as_a_whole_or_not_at_all() {
         ],
         success: vec![put("alice", "3"), put("bob", "7")],
         failure: vec![get(one("alice")), get(one("bob"))],
+        extension: None,
     };
     let (revision, first) = outcome(log.run(Command::Txn(transfer.clone())));
     assert_eq!((revision, first.succeeded), (4, true));
@@ -113,6 +114,7 @@ fn operations_see_the_writes_before_them() {
         compares: vec![compare("a", Test::Exists(true))],
         success: vec![put("c", "nested")],
         failure: vec![],
+        extension: None,
     };
     let txn = success(vec![
         put("a", "1"),

@@ -135,6 +135,7 @@ async fn perform(node: &Node, concord: &Concord, tree: &Tree) -> Result<Option<T
             .collect(),
         success: operations(&tree.success),
         failure: operations(&tree.failure),
+        extension: None,
     };
     let reply = submit(concord, Command::Txn(txn), concord.request_timeout()).await;
     if reply.as_ref().is_err_and(|error| reads_too_much(tree, error)) {

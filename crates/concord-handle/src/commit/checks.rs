@@ -55,14 +55,15 @@ pub(super) async fn add(
     request: &mut Request,
     memory: &mut Reservation,
 ) -> Result<(), Error> {
-    let (Command::Txn(txn), Some(mut extension)) = (&mut request.command, request.extension.take()) else {
+    let Command::Txn(txn) = &mut request.command else {
         return Err(unexpected_reply());
     };
+    let mut extension = txn.extension.take().ok_or_else(unexpected_reply)?;
     txn.compares = compares(db, timeout, checks, &mut extension, memory).await?;
     // The records of lookups are no longer needed.
     concord_node::room::leave();
     if extension.conditions() > 0 || !extension.adds.is_empty() {
-        request.extension = Some(extension);
+        txn.extension = Some(extension);
     }
     Ok(())
 }

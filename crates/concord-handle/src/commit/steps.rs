@@ -132,6 +132,7 @@ impl Writes {
                     .collect::<Result<_, _>>()?,
                 success: self.operations(RequestPart::Success, &nested.success, false)?,
                 failure: self.operations(RequestPart::Failure, &nested.failure, false)?,
+                extension: None,
             })),
         }
     }
@@ -165,6 +166,7 @@ fn add(key: &Key, delta: i64, initial_ttl: Option<Millis>) -> Operation {
         }],
         success: vec![put(Lifetime::Ttl(ttl))],
         failure: vec![put(Lifetime::Forever)],
+        extension: None,
     })
 }
 
@@ -174,6 +176,7 @@ pub(super) const fn group(compares: Vec<Compare>, success: Vec<Operation>) -> Op
         compares,
         success,
         failure: Vec::new(),
+        extension: None,
     })
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::Idempotency;
+use concord_core::command::Command;
 use concord_core::idempotency::IdempotencyKey;
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
@@ -95,8 +96,9 @@ impl Concord {
         txn: Transaction,
     ) -> Result<(Leased, Transacted), Error> {
         let ttl = ttl_millis(lease.ttl)?;
-        let mut request = Request::from(txn.command()?);
-        request.extension = Some(Box::new(Extension::granting(lease.id, ttl)));
+        let mut txn = txn.into_txn()?;
+        txn.extension = Some(Box::new(Extension::granting(lease.id, ttl)));
+        let mut request = Request::from(Command::Txn(txn));
         if let Some(key) = lease.idempotency_key {
             let key = IdempotencyKey::new(Bytes::copy_from_slice(key));
             let key = key.map_err(|invalid| Error::invalid_request(invalid.to_string()))?;

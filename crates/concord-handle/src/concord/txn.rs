@@ -64,17 +64,6 @@ impl Concord {
         self.draft(Transaction::new())
     }
 
-    /// Runs a transaction that is already complete.
-    pub fn transact(&self, txn: Txn) -> Write<'_, Transaction> {
-        let step = |operation| Step(Ok(operation));
-        self.draft(Transaction {
-            compares: txn.compares.into_iter().map(Ok).collect(),
-            success: txn.success.into_iter().map(step).collect(),
-            failure: txn.failure.into_iter().map(step).collect(),
-            fence: None,
-        })
-    }
-
     /// Runs a transaction with the limits of a closure's commit. It succeeds only if each range has its number of keys.
     #[doc(hidden)]
     pub async fn transact_with_counts(
@@ -82,11 +71,12 @@ impl Concord {
         txn: Transaction,
         counts: Vec<(KeyRange, u64)>,
     ) -> Result<Transacted, Error> {
-        let mut request = Request::from(Command::Txn(txn.into_txn()?));
+        let mut txn = txn.into_txn()?;
         if !counts.is_empty() {
             let extension = Extension::new(Revision::EMPTY, Vec::new(), counts, Vec::new());
-            request.extension = Some(Box::new(extension));
+            txn.extension = Some(Box::new(extension));
         }
+        let mut request = Request::from(Command::Txn(txn));
         request.admit_long_lists();
         let reply = self.send(request, self.request_timeout()).await?;
         Transaction::answer(reply).ok_or_else(unexpected_reply)
@@ -148,7 +138,7 @@ impl Transaction {
         self
     }
 
-    fn into_txn(self) -> Result<Txn, Error> {
+    pub(super) fn into_txn(self) -> Result<Txn, Error> {
         let steps = |part, steps: Vec<Step>| parts(part, steps.into_iter().map(|step| step.0));
         let fence = self.fence.map(|(fence, _)| fence.into_compare());
         let mut txn = Txn {
@@ -158,6 +148,7 @@ impl Transaction {
             )?,
             success: steps(RequestPart::Success, self.success)?,
             failure: steps(RequestPart::Failure, self.failure)?,
+            extension: None,
         };
         // A false fence selects the other branch like any compare, so that branch asks again. The usual branch is not
         // nested, and keeps its limits and the positions in its errors.
@@ -166,6 +157,7 @@ impl Transaction {
                 compares: vec![fence?],
                 success: txn.failure,
                 failure: Vec::new(),
+                extension: None,
             })];
         }
         Ok(txn)

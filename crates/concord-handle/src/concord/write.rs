@@ -255,9 +255,12 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
         let mut request = kind
             .command()
             .and_then(|command| request(concord, command, idempotency_name, keeps_lifetime));
-        if let (Some(key), Ok(request)) = (adds_to, &mut request) {
+        if let (Some(key), Ok(request)) = (adds_to, &mut request)
+            && let Command::Txn(txn) = &mut request.command
+        {
             let extension = Extension::new(Revision::EMPTY, Vec::new(), Vec::new(), vec![key]);
-            (request.extension, request.keeps_lifetime) = (Some(Box::new(extension)), true);
+            txn.extension = Some(Box::new(extension));
+            request.keeps_lifetime = true;
         }
         let reply = perform(concord, request, packing, timeout);
         Operation::waiting(reply.map(move |reply| K::checked_answer(reply?, lost)))

@@ -211,6 +211,7 @@ async fn commit(concord: &Concord, batch: &[(&Record, Value)]) -> Result<bool, E
         compares: batch.iter().map(unchanged).collect(),
         success: batch.iter().map(put).collect(),
         failure: Vec::new(),
+        extension: None,
     }));
     // Set only if it matters, because it needs a newer machine version.
     request.keeps_lifetime = batch

@@ -8,6 +8,7 @@
 //! range:      start  [end]
 //! ```
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -21,6 +22,10 @@ use crate::key::KeyRange;
 use crate::limits::FLAT_TXN_PARTS_MAX;
 use crate::reply::BatchUnit;
 use crate::txn::extension::{Extension, LookupCheck, NewLease};
+use crate::version::MachineVersion;
+
+/// An extension, and the bytes after it.
+type Split<'a> = (Box<Extension>, &'a [u8]);
 
 impl Extension {
     /// Appends the extension with its version byte and its kind.
@@ -51,8 +56,25 @@ impl Extension {
         }
     }
 
+    /// Decodes the extension at the start of `request`, a part of `whole`. `None` if there is none that `machine` supports.
+    #[inline]
+    pub(super) fn take_off<'a>(
+        request: &'a [u8],
+        whole: &Bytes,
+        machine: MachineVersion,
+    ) -> Result<Option<Split<'a>>, CommandError> {
+        match request {
+            [version @ (SIXTH | TENTH), EXTENDED, body @ ..] if *version <= machine.get() => {
+                let mut reader = Reader::new(body);
+                let extension = Self::decode(&mut reader, &whole.slice_ref(body), *version)?;
+                Ok(Some((Box::new(extension), reader.rest())))
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// Decodes what follows the version byte and the kind.
-    pub(super) fn decode(reader: &mut Reader<'_>, whole: &Bytes, version: u8) -> Result<Self, CommandError> {
+    fn decode(reader: &mut Reader<'_>, whole: &Bytes, version: u8) -> Result<Self, CommandError> {
         let extension = Self {
             revision: Revision::new(reader.number()?),
             lookups: list(reader, |reader| {

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{
-    CommandError, EDIT_POLICY, EXTENDED, FIFTH, FOURTH, GUARDED, IDEMPOTENT, KEEP_LIFETIME, RESTORE_ABORT,
-    RESTORE_BEGIN, SCOPED, SIXTH, TENTH, VERSION, WRITE_ID, decode_flags, policy, trace,
+    CommandError, EDIT_POLICY, FIFTH, FOURTH, GUARDED, IDEMPOTENT, KEEP_LIFETIME, RESTORE_ABORT,
+    RESTORE_BEGIN, SCOPED, TENTH, VERSION, WRITE_ID, decode_flags, policy, trace,
 };
 use crate::codec::reader::{EXPRESSIONS_TOO_LARGE, Reader};
 use crate::codec::writer;
@@ -48,13 +48,14 @@ impl Request {
         if let Some(scope) = &self.scope {
             scope.encode(&mut out);
         }
-        if let Some(extension) = &self.extension {
+        // The extension of a transaction stands before the head that keeps lifetimes.
+        if let Some(extension) = self.command.extension() {
             extension.encode(&mut out);
         }
         if self.keeps_lifetime {
             out.extend_from_slice(&[version_that_keeps(&self.command), KEEP_LIFETIME]);
         }
-        self.command.encode(&mut out);
+        self.command.encode_without_extension(&mut out);
         Bytes::from(out)
     }
 
@@ -135,15 +136,9 @@ impl Request {
             }
             _ => (None, rest),
         };
-        let (extension, rest) = match rest {
-            [version @ (SIXTH | TENTH), EXTENDED, body @ ..] if *version <= machine.get() => {
-                let body = bytes.slice_ref(body);
-                let mut reader = Reader::new(&body);
-                let extension = Extension::decode(&mut reader, &body, *version)?;
-                let command = rest.get(2 + reader.offset()..).unwrap_or_default();
-                (Some(Box::new(extension)), command)
-            }
-            _ => (None, rest),
+        let (extension, rest) = match Extension::take_off(rest, bytes, machine)? {
+            Some((extension, rest)) => (Some(extension), rest),
+            None => (None, rest),
         };
         let (keeps_since, rest) = match rest {
             [version @ (FOURTH | FIFTH), KEEP_LIFETIME, command @ ..] if *version <= machine.get() => {
@@ -151,14 +146,14 @@ impl Request {
             }
             _ => (None, rest),
         };
-        let command = Command::decode_within(&bytes.slice_ref(rest), machine, expression_bytes_max)?;
+        let mut command = Command::decode_within(&bytes.slice_ref(rest), machine, expression_bytes_max)?;
         if keeps_since
             .is_some_and(|version| !can_keep_lifetime(&command) || version != version_that_keeps(&command))
         {
             return Err(reader.error("this request cannot keep a lifetime").into());
         }
-        if extension.is_some() && !matches!(command, Command::Txn(_)) {
-            return Err(reader.error("only a transaction has an extension").into());
+        if let Some(extension) = extension {
+            command.set_extension(extension, &reader)?;
         }
         if scope.is_some() && !matches!(command, Command::Configure(_)) {
             return Err(reader.error("only a change of settings has a scope").into());
@@ -168,7 +163,6 @@ impl Request {
             guard: None,
             idempotency,
             scope,
-            extension,
             keeps_lifetime: keeps_since.is_some(),
             is_wide: false,
             command,

@@ -40,6 +40,8 @@ const PUT: u8 = 2;
 const DELETE: u8 = 3;
 const TOUCH: u8 = 4;
 const NESTED: u8 = 5;
+/// The kind of an operation that the log cannot keep. Every decoder rejects it.
+const INVALID: u8 = 0;
 
 impl Txn {
     pub(super) fn reads_json(&self) -> bool {
@@ -136,7 +138,8 @@ impl Operation {
                 bulk::encode_touch(item, out);
             }
             Self::Txn(txn) => {
-                out.push(NESTED);
+                // A nested extension has no byte form. Without it, the transaction would apply with fewer conditions.
+                out.push(if txn.extension.is_none() { NESTED } else { INVALID });
                 txn.encode(out);
             }
         }
@@ -187,6 +190,7 @@ impl<'r, 'a> Decoder<'r, 'a> {
             compares: self.list(RequestPart::Compare, Self::compare)?,
             success: self.list(RequestPart::Success, |decoder| decoder.operation(level))?,
             failure: self.list(RequestPart::Failure, |decoder| decoder.operation(level))?,
+            extension: None,
         })
     }
 

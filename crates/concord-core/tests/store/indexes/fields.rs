@@ -241,6 +241,7 @@ fn conditions_skip_a_byte_order_mark_from_version_6_on() {
             compares: vec![compare],
             success: vec![delete],
             failure: vec![],
+            extension: None,
         }),
     ] {
         for version in [MachineVersion::FIFTH, MachineVersion::SIXTH] {

@@ -208,12 +208,14 @@ fn nested(mut guards: Vec<Compare>, mut operations: Vec<Operation>) -> Txn {
             compares,
             success: operations,
             failure: Vec::new(),
+            extension: None,
         })];
     }
     Txn {
         compares: guards,
         success: operations,
         failure: Vec::new(),
+        extension: None,
     }
 }
 

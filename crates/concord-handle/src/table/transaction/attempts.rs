@@ -238,7 +238,7 @@ impl<'a> Attempts<'a> {
         &self,
         request: Request,
     ) -> impl Future<Output = Result<Reply, Error>> + Unpin + use<'a> {
-        let needs = match request.extension {
+        let needs = match request.command.extension() {
             Some(_) => Some("commit a lookup or a count"),
             None => request
                 .keeps_lifetime

@@ -194,15 +194,14 @@ impl State {
             compares: self.compares(fence)?,
             success: self.operations(keeps_lifetime),
             failure: Vec::new(),
+            extension: self.extension(),
         };
-        let extension = self.extension();
-        let conditions = txn.compares.len() + extension.as_deref().map_or(0, Extension::conditions);
+        let conditions = txn.compares.len() + txn.extension.as_deref().map_or(0, Extension::conditions);
         if conditions + txn.success.len() > TRANSACTION_PARTS_MAX {
             return Err(too_many_parts());
         }
-        let put = conditional_put(&txn).filter(|_| extension.is_none());
+        let put = conditional_put(&txn).filter(|_| txn.extension.is_none());
         let mut request = Request::from(put.unwrap_or(Command::Txn(txn)));
-        request.extension = extension;
         request.keeps_lifetime = keeps_lifetime;
         request.admit_long_lists();
         Ok(request)

@@ -98,6 +98,7 @@ mod tests {
             compares: vec![],
             success,
             failure: vec![],
+            extension: None,
         }
     }
 

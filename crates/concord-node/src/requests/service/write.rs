@@ -325,7 +325,7 @@ fn granted_ttl(request: &Request) -> Option<Millis> {
     if let Command::LeaseGrant { ttl, .. } = request.command {
         return Some(ttl);
     }
-    Some(request.extension.as_ref()?.new_lease?.ttl())
+    Some(request.command.extension()?.new_lease?.ttl())
 }
 
 /// Converts the rejection of a lease that is too long for the reserve of a full store.

@@ -251,6 +251,7 @@ impl Client {
             compares,
             success,
             failure,
+            extension: None,
         }
     }
 

@@ -352,6 +352,7 @@ impl Maker<'_> {
                 item: self.item(),
                 return_previous: false,
             }],
+            extension: None,
         })
     }
 
@@ -369,6 +370,7 @@ impl Maker<'_> {
             compares: (0..compares).map(|_| self.compare()).collect(),
             success: (0..operations).map(|_| self.operation()).collect(),
             failure,
+            extension: None,
         }
     }
 

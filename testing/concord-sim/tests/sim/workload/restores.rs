@@ -58,6 +58,7 @@ fn all_keys(value: i64, present: &str, absent: &str) -> Command {
         compares: Vec::new(),
         success,
         failure: Vec::new(),
+        extension: None,
     })
 }
 
