@@ -70,7 +70,6 @@ pub mod clients {
 /// The parts of recipes that interfaces use.
 pub mod recipes {
     pub use crate::concord::background::detached;
-    pub use crate::recipes::claim::Application;
     #[cfg(feature = "embedded")]
     #[doc(hidden)]
     pub use crate::recipes::client::{ClientKey, Held};
@@ -79,4 +78,5 @@ pub mod recipes {
     pub use crate::recipes::queue::{Standing, wait_for_turn};
     #[doc(hidden)]
     pub use crate::recipes::registry::Registrar;
+    pub use crate::recipes::waiter::LockRequest;
 }

@@ -21,13 +21,11 @@
 //! The keys, and how to edit them manually, are described in `docs/reference/key-layout.md`.
 
 mod barrier;
-pub(crate) mod claim;
 #[cfg(feature = "embedded")]
 pub(crate) mod client;
 mod election;
 mod entrance;
 pub(crate) mod guard;
-mod line;
 mod lock;
 mod observation;
 mod observer;
@@ -41,13 +39,14 @@ mod sequence;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod wait_queue;
+pub(crate) mod waiter;
 
 pub(crate) use crate::recipe_name as name;
 
 pub use self::barrier::{Arrived, Barrier, DoubleBarrier};
 pub use self::election::{Election, Leadership};
 pub use self::guard::{Fence, FencedPut, Guard};
-pub use self::line::Holder;
 pub use self::lock::Lock;
 pub use self::observation::Observation;
 pub use self::rate::{Decision, Rate, RateLimiter};
@@ -55,3 +54,4 @@ pub use self::registry::{Instance, Registration, Registry};
 pub use self::rwlock::RwLock;
 pub use self::semaphore::Semaphore;
 pub use self::sequence::{Block, Issued, Sequence};
+pub use self::wait_queue::Holder;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 use concord_core::view::ChangeKind;
 
-use super::claim::{Application, Claim};
 use super::guard::{Guard, applies, within};
-use super::line::{Freshness, Holder, Line, end_of};
 use super::name::{Kind, Place};
+use super::wait_queue::{Freshness, Holder, WaitQueue, end_of};
+use super::waiter::{LockRequest, Waiter};
 use crate::answer::Entry;
 use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
@@ -58,7 +58,7 @@ impl Concord {
     /// ```
     pub fn double_barrier(&self, name: impl Into<String>, count: usize) -> DoubleBarrier {
         DoubleBarrier {
-            application: Application::for_guard(self, Place::new(Kind::DoubleBarrier, name)),
+            request: LockRequest::for_guard(self, Place::new(Kind::DoubleBarrier, name)),
             count,
         }
     }
@@ -148,7 +148,7 @@ impl Barrier {
 /// A barrier for a number of clients: see [`Concord::double_barrier`].
 #[derive(Clone, Debug)]
 pub struct DoubleBarrier {
-    application: Application,
+    request: LockRequest,
     count: usize,
 }
 
@@ -178,15 +178,15 @@ impl DoubleBarrier {
             ));
         }
         // The key of an attempt that this handle has given up must not count as another client.
-        let queue = self.application.place.clone()?.prefix();
-        self.application.concord.wait_for_abandoned(&queue).await?;
-        let claim = self.application.enter().await?;
+        let queue = self.request.place.clone()?.prefix();
+        self.request.concord.wait_for_abandoned(&queue).await?;
+        let waiter = self.request.enter().await?;
         // The arrival may have let the others pass.
-        let all = self.gather(&claim).await.map_err(Error::after_write)?;
+        let all = self.gather(&waiter).await.map_err(Error::after_write)?;
         Ok(Arrived {
-            place: claim.place().clone(),
+            place: waiter.place().clone(),
             all,
-            guard: Guard::new(claim),
+            guard: Guard::new(waiter),
         })
     }
 
@@ -203,17 +203,17 @@ impl DoubleBarrier {
     /// Follows the arrivals and departures change by change, starting at this client's own arrival. The clients that
     /// were present at the revision that completed the group therefore all get the same result, even if they read it
     /// late or the first one has already left.
-    async fn gather(&self, claim: &Claim) -> Result<Vec<Revision>, Error> {
-        let (concord, place) = (claim.concord(), claim.place());
+    async fn gather(&self, waiter: &Waiter) -> Result<Vec<Revision>, Error> {
+        let (concord, place) = (waiter.concord(), waiter.place());
         let begin = || async move {
-            let line = Line::read(concord, place, Freshness::At(claim.token())).await?;
+            let line = WaitQueue::read(concord, place, Freshness::At(waiter.token())).await?;
             let watch = concord.watch().prefix(place.prefix());
-            Ok((line, watch.from_revision(claim.token().next()).await?))
+            Ok((line, watch.from_revision(waiter.token().next()).await?))
         };
         let (line, mut watcher) = tokio::select! {
             biased;
             // The loss of the lease has priority.
-            () = claim.lease_lost() => return Err(claim.lost_error()),
+            () = waiter.lease_lost() => return Err(waiter.lost_error()),
             begun = concord.through_outages(begin) => begun?,
         };
         let mut present: Vec<(_, Revision)> = line.holders.into_iter().map(known).collect();
@@ -221,11 +221,11 @@ impl DoubleBarrier {
             let batch = tokio::select! {
                 biased;
                 // The loss of the lease has priority.
-                () = claim.lease_lost() => return Err(claim.lost_error()),
+                () = waiter.lease_lost() => return Err(waiter.lost_error()),
                 batch = watcher.next() => batch,
             };
             let Some(batch) = batch.transpose()? else {
-                return Err(claim.lost_error());
+                return Err(waiter.lost_error());
             };
             for event in batch.events {
                 match event.kind {
@@ -235,8 +235,8 @@ impl DoubleBarrier {
                         }
                     }
                     ChangeKind::Delete | ChangeKind::Expire => {
-                        if event.key == *claim.key() {
-                            return Err(claim.lost_error());
+                        if event.key == *waiter.key() {
+                            return Err(waiter.lost_error());
                         }
                         present.retain(|(key, _)| *key != event.key);
                     }
@@ -268,7 +268,7 @@ impl Arrived {
         }
         loop {
             let line = concord
-                .patiently(|| Line::read(&concord, &self.place, Freshness::Now))
+                .patiently(|| WaitQueue::read(&concord, &self.place, Freshness::Now))
                 .await
                 .map_err(Error::after_write)?;
             let mut others = line.holders.iter();

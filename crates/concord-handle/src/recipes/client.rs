@@ -13,9 +13,9 @@ use concord_core::mutant;
 use concord_core::value::Value;
 use concord_node::rates::uncounted;
 
-use super::claim::Application;
-use super::line::Line;
 use super::name::Place;
+use super::wait_queue::WaitQueue;
+use super::waiter::LockRequest;
 use crate::concord::retried::has_write_id;
 use crate::concord::{Concord, Leased};
 use crate::error::{Error, ErrorKind};
@@ -163,7 +163,7 @@ impl ClientKey {
     }
 }
 
-impl Application {
+impl LockRequest {
     /// Changes the value of the leader that has this lease. Returns the revision of that.
     ///
     /// # Errors
@@ -201,7 +201,7 @@ impl Application {
 /// Gives back the memory that a read of the queue has reserved. The caller drops the queue before it writes or waits.
 ///
 /// A small node has memory for only a few pages. Requests that kept it would write a few at a time, and share no syncs.
-fn unreserved(line: Result<Line, Error>) -> Result<Line, Error> {
+fn unreserved(line: Result<WaitQueue, Error>) -> Result<WaitQueue, Error> {
     concord_node::room::leave();
     line
 }

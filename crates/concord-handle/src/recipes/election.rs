@@ -11,11 +11,11 @@ use concord_core::options::ReadPlan;
 use futures::Stream;
 
 use super::Observation;
-use super::claim::Application;
 use super::guard::{Guard, within};
-use super::line::Holder;
 use super::name::{Kind, Place};
 use super::observer;
+use super::wait_queue::Holder;
+use super::waiter::LockRequest;
 use crate::concord::{Concord, IntoValue};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{OUTAGE_PROBE_TIMEOUT, RECIPE_RETRY_PAUSE};
@@ -48,7 +48,7 @@ impl Concord {
     /// ```
     pub fn election(&self, name: impl Into<String>) -> Election {
         Election {
-            application: Application::for_guard(self, Place::new(Kind::Election, name)),
+            request: LockRequest::for_guard(self, Place::new(Kind::Election, name)),
         }
     }
 }
@@ -56,7 +56,7 @@ impl Concord {
 /// An election in which this process can be a candidate: see [`Concord::election`].
 #[derive(Clone, Debug)]
 pub struct Election {
-    application: Application,
+    request: LockRequest,
 }
 
 impl Election {
@@ -64,7 +64,7 @@ impl Election {
     /// is 10 seconds.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.application.ttl = ttl;
+        self.request.ttl = ttl;
         self
     }
 
@@ -75,12 +75,12 @@ impl Election {
     ///
     /// Those of [`Lock::acquire`](super::Lock::acquire); `invalid_value`, `value_too_large`.
     pub async fn campaign(&self, value: impl IntoValue) -> Result<Leadership, Error> {
-        let application = Application {
+        let request = LockRequest {
             value: value.into_value(),
-            ..self.application.clone()
+            ..self.request.clone()
         };
-        let claim = application.wait_alone().await?;
-        Ok(Leadership(Guard::new(claim)))
+        let waiter = request.wait_alone().await?;
+        Ok(Leadership(Guard::new(waiter)))
     }
 
     /// Becomes a candidate for up to this time. Returns `None` if it was not elected in time. Errors are those of
@@ -129,8 +129,8 @@ impl Election {
         // With `AsyncFnMut`, the compiler cannot prove that the future is `Send` if the closure borrows anything.
         work: impl AsyncFnOnce(&Leadership) -> Result<T, E> + Clone,
     ) -> Result<T, E> {
-        let (value, concord) = (value.into_value()?, &self.application.concord);
-        let name = self.application.place.as_ref().map_or("", Place::name);
+        let (value, concord) = (value.into_value()?, &self.request.concord);
+        let name = self.request.place.as_ref().map_or("", Place::name);
         loop {
             match self.campaign(value.clone()).await {
                 Ok(leadership) => {
@@ -174,7 +174,7 @@ impl Election {
     /// Returns whether neither an outage nor the loss of the leadership explains a failure of the work. Waits until
     /// the cluster answers, so that the leader can then resign.
     async fn is_failure_final(&self, leadership: &Leadership, outage: Option<Error>) -> bool {
-        let (concord, began) = (&self.application.concord, tokio::time::Instant::now());
+        let (concord, began) = (&self.request.concord, tokio::time::Instant::now());
         let leader = concord.patiently(|| self.leader()).await;
         // The request that has failed may belong to another task of the work.
         let slow = || Error::new(ErrorKind::Timeout, "the cluster did not answer in time");
@@ -187,12 +187,12 @@ impl Election {
 
     /// Returns the current leader. Errors are those of [`Concord::get`].
     pub async fn leader(&self) -> Result<Option<Holder>, Error> {
-        Ok(self.application.line().await?.into_first())
+        Ok(self.request.line().await?.into_first())
     }
 
     /// Returns the leader and the other candidates, in order. Errors are those of [`Concord::get`].
     pub async fn candidates(&self) -> Result<Vec<Holder>, Error> {
-        Ok(self.application.line().await?.holders)
+        Ok(self.request.line().await?.holders)
     }
 
     /// Returns a stream of leaders: the current one, and a new item when the leader or its value changes, or when
@@ -222,15 +222,15 @@ impl Election {
     /// `invalid_request` for an invalid name. Later, the stream can return the errors of [`Concord::get`] and
     /// [`Concord::watch`].
     pub fn watch(&self) -> Result<Observation<Option<Holder>>, Error> {
-        self.watch_with(self.application.concord.read_plan())
+        self.watch_with(self.request.concord.read_plan())
     }
 
     /// Does the same as [`Election::watch`] with these read options: for interfaces.
     #[doc(hidden)]
     pub fn watch_with(&self, plan: ReadPlan) -> Result<Observation<Option<Holder>>, Error> {
-        let place = self.application.place.clone()?;
+        let place = self.request.place.clone()?;
         Ok(observer::observe(
-            self.application.concord.clone(),
+            self.request.concord.clone(),
             place,
             plan,
             first,

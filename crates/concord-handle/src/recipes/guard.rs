@@ -9,8 +9,8 @@ use concord_core::key::Key;
 use concord_core::mutant;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
-use super::claim::Claim;
 use super::own_key::Lookout;
+use super::waiter::Waiter;
 use crate::concord::{Concord, IntoValue, Operation, Write};
 use crate::error::{Error, ErrorKind};
 use crate::txn::{self, PutStep, Transacted, Transaction, When};
@@ -23,46 +23,46 @@ use crate::txn::{self, PutStep, Transacted, Transaction, When};
 #[derive(Debug)]
 #[must_use = "dropping the guard releases it"]
 pub struct Guard {
-    claim: Claim,
+    waiter: Waiter,
     lookout: Lookout,
 }
 
-impl From<Claim> for Guard {
-    fn from(claim: Claim) -> Self {
-        Self::new(claim)
+impl From<Waiter> for Guard {
+    fn from(waiter: Waiter) -> Self {
+        Self::new(waiter)
     }
 }
 
 impl Guard {
-    pub(super) fn new(claim: Claim) -> Self {
-        let lookout = Lookout::new(claim.own.clone());
-        Self { claim, lookout }
+    pub(super) fn new(waiter: Waiter) -> Self {
+        let lookout = Lookout::new(waiter.own.clone());
+        Self { waiter, lookout }
     }
 
     pub(super) fn concord(&self) -> &Concord {
-        self.claim.concord()
+        self.waiter.concord()
     }
 
     /// Returns the name of the lock, election or semaphore.
     pub fn name(&self) -> &str {
-        self.claim.place().name()
+        self.waiter.place().name()
     }
 
     /// Returns the fencing token, which is greater than that of every earlier holder. To protect a resource outside
     /// the store, let it reject every token that is lower than the greatest one it has seen.
     pub fn token(&self) -> Revision {
-        self.claim.token()
+        self.waiter.token()
     }
 
     /// Returns the key of this holder, which was created at the revision [`Guard::token`].
     pub fn key(&self) -> &Key {
-        self.claim.key()
+        self.waiter.key()
     }
 
     /// Returns the lease of the guard. You can attach more keys to it, and Concord deletes them together with the
     /// lease.
     pub fn lease(&self) -> LeaseId {
-        self.claim.lease()
+        self.waiter.lease()
     }
 
     /// Returns whether this process certainly holds it. In case of doubt the answer is `false`: a process that loses
@@ -71,7 +71,7 @@ impl Guard {
     /// If another client deletes the key or revokes the lease, the answer changes when that change reaches this
     /// process. If a write must not happen after the loss, [fence](Guard::txn) it.
     pub fn is_held(&self) -> bool {
-        self.claim.is_alive() && !self.lookout.is_gone()
+        self.waiter.is_alive() && !self.lookout.is_gone()
     }
 
     /// Waits until this process no longer certainly holds it. The lease may have expired, another client may have
@@ -81,7 +81,7 @@ impl Guard {
         tokio::select! {
             biased;
             // The lease needs no request, so it is checked first.
-            () = self.claim.lease_lost() => {}
+            () = self.waiter.lease_lost() => {}
             () = self.lookout.gone() => {}
         }
     }
@@ -91,15 +91,15 @@ impl Guard {
     #[doc(hidden)]
     pub fn renewal_failure(&self) -> Option<Error> {
         let outage = || Error::new(ErrorKind::Timeout, "the cluster did not answer in time");
-        let cause = || self.claim.renewal_error().unwrap_or_else(outage);
-        self.claim.is_overdue().then(cause)
+        let cause = || self.waiter.renewal_error().unwrap_or_else(outage);
+        self.waiter.is_overdue().then(cause)
     }
 
     /// Returns the condition that this guard is held, for transactions in this or another process.
     pub fn fence(&self) -> Fence {
         Fence {
-            key: self.claim.key().clone(),
-            token: self.claim.token(),
+            key: self.waiter.key().clone(),
+            token: self.waiter.token(),
         }
     }
 
@@ -149,7 +149,7 @@ impl Guard {
     /// `lease_not_found` if the guard was already lost; otherwise those of [`Concord::lease_revoke`]. After an
     /// outage, the release continues in the background. After any other error, the lease expires.
     pub async fn release(self) -> Result<(), Error> {
-        self.claim.release().await
+        self.waiter.release().await
     }
 }
 
@@ -255,21 +255,21 @@ macro_rules! applies {
         /// default is 10 seconds.
         #[must_use]
         pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
-            self.application.ttl = ttl;
+            self.request.ttl = ttl;
             self
         }
 
         /// Sets the text that other clients see for this holder or waiting client.
         #[must_use]
         pub fn owner(mut self, owner: impl Into<String>) -> Self {
-            self.application.value = Ok(concord_core::value::Value::text(owner.into()));
+            self.request.value = Ok(concord_core::value::Value::text(owner.into()));
             self
         }
 
         /// Returns the holder and the waiting clients, in order. Errors are those of
         /// [`Concord::get`](crate::Concord::get).
-        pub async fn line(&self) -> Result<Vec<super::line::Holder>, crate::error::Error> {
-            Ok(self.application.line().await?.holders)
+        pub async fn line(&self) -> Result<Vec<super::wait_queue::Holder>, crate::error::Error> {
+            Ok(self.request.line().await?.holders)
         }
     };
 }

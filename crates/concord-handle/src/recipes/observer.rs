@@ -14,8 +14,8 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use tokio::time::{Instant, timeout_at};
 
 use super::Observation;
-use super::line::{Holder, Line};
 use super::name::Place;
+use super::wait_queue::{Holder, WaitQueue};
 use crate::concord::Concord;
 use crate::concord::background::is_history_lost;
 use crate::error::Error;
@@ -188,7 +188,7 @@ async fn begin(
     of_changes: ReadConsistency,
 ) -> Result<Option<Following>, Error> {
     let cluster_changes = concord.cluster_changes();
-    let line = Line::seen(concord, place, plan).await?;
+    let line = WaitQueue::seen(concord, place, plan).await?;
     let watch = concord.watch().prefix(place.prefix()).consistency(of_changes);
     match watch.from_revision(line.revision.next()).await {
         Ok(_) if concord.cluster_changes() != cluster_changes => Ok(None),
@@ -202,7 +202,7 @@ async fn begin(
     }
 }
 
-pub(super) fn by_key(line: Line) -> Holders {
+pub(super) fn by_key(line: WaitQueue) -> Holders {
     let holders = line.holders.into_iter();
     holders.map(|holder| (holder.key.clone(), holder)).collect()
 }

@@ -11,7 +11,7 @@ use concord_core::ids::Revision;
 use concord_core::key::Key;
 use tokio::sync::watch;
 
-use super::line::{ends, shared_end};
+use super::wait_queue::{ends, shared_end};
 use crate::concord::Concord;
 use crate::concord::background::is_history_lost;
 use crate::error::Error;

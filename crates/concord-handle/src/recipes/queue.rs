@@ -9,7 +9,7 @@ use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_core::mutant;
 
-use super::line::{ends, shared_end};
+use super::wait_queue::{ends, shared_end};
 use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
 use crate::watch::Watcher;

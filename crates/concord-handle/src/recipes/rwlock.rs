@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::claim::{Application, behind, wait_in_line};
 use super::guard::{Guard, applies, within};
-use super::line::Holder;
 use super::name::{Kind, Place};
+use super::wait_queue::Holder;
+use super::waiter::{LockRequest, behind, wait_in_line};
 use crate::concord::Concord;
 use crate::error::Error;
 use crate::txn::prefix;
@@ -36,7 +36,7 @@ impl Concord {
     /// ```
     pub fn rw_lock(&self, name: impl Into<String>) -> RwLock {
         RwLock {
-            application: Application::for_guard(self, Place::new(Kind::RwLock, name)),
+            request: LockRequest::for_guard(self, Place::new(Kind::RwLock, name)),
         }
     }
 }
@@ -44,7 +44,7 @@ impl Concord {
 /// A read-write lock that this process can acquire: see [`Concord::rw_lock`].
 #[derive(Clone, Debug)]
 pub struct RwLock {
-    application: Application,
+    request: LockRequest,
 }
 
 impl RwLock {
@@ -57,12 +57,12 @@ impl RwLock {
     ///
     /// Those of [`Lock::acquire`](super::Lock::acquire).
     pub async fn read(&self) -> Result<Guard, Error> {
-        let application = self.in_role(READER);
-        let claim = wait_in_line(
-            || application.enter(),
+        let request = self.in_role(READER);
+        let waiter = wait_in_line(
+            || request.enter(),
             |earlier| behind(earlier.iter().rfind(|holder| is_writer(holder))),
         );
-        claim.await.map(Guard::new)
+        waiter.await.map(Guard::new)
     }
 
     /// Waits until no other client holds the lock, and acquires it for writing.
@@ -98,7 +98,7 @@ impl RwLock {
     ///
     /// Those of [`RwLock::read`].
     pub async fn try_read(&self) -> Result<Option<Guard>, Error> {
-        let writers = format!("{}{WRITER}-", self.application.place.clone()?.prefix());
+        let writers = format!("{}{WRITER}-", self.request.place.clone()?.prefix());
         self.enter_if_free(READER, writers, is_writer).await
     }
 
@@ -108,7 +108,7 @@ impl RwLock {
     ///
     /// Those of [`RwLock::read`].
     pub async fn try_write(&self) -> Result<Option<Guard>, Error> {
-        let all = self.application.place.clone()?.prefix();
+        let all = self.request.place.clone()?.prefix();
         self.enter_if_free(WRITER, all, |_| true).await
     }
 
@@ -119,18 +119,18 @@ impl RwLock {
         excludes: impl Fn(&Holder) -> bool,
     ) -> Result<Option<Guard>, Error> {
         // Reading the queue costs less than a lease that is not needed.
-        if self.application.line().await?.holders.iter().any(excludes) {
+        if self.request.line().await?.holders.iter().any(excludes) {
             return Ok(None);
         }
         let conditions = vec![prefix(keys).is_absent()];
-        let claim = self.in_role(role).enter_if(conditions).await?;
-        Ok(claim.map(Guard::new))
+        let waiter = self.in_role(role).enter_if(conditions).await?;
+        Ok(waiter.map(Guard::new))
     }
 
-    fn in_role(&self, role: &str) -> Application {
-        Application {
+    fn in_role(&self, role: &str) -> LockRequest {
+        LockRequest {
             role: role.to_owned(),
-            ..self.application.clone()
+            ..self.request.clone()
         }
     }
 }

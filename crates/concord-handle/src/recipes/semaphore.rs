@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::claim::{Application, Claim, wait_in_line};
 use super::guard::{Guard, applies, within};
-use super::line::Holder;
 use super::name::{Kind, Place};
 use super::queue::Standing;
+use super::wait_queue::Holder;
+use super::waiter::{LockRequest, Waiter, wait_in_line};
 use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
 use crate::txn::key;
@@ -35,7 +35,7 @@ impl Concord {
     /// A request for few permits does not overtake an earlier request for many.
     pub fn semaphore(&self, name: impl Into<String>, permits: u64) -> Semaphore {
         Semaphore {
-            application: Application::for_guard(self, Place::new(Kind::Semaphore, name)),
+            request: LockRequest::for_guard(self, Place::new(Kind::Semaphore, name)),
             permits,
         }
     }
@@ -44,7 +44,7 @@ impl Concord {
 /// A semaphore whose permits this process can acquire: see [`Concord::semaphore`].
 #[derive(Clone, Debug)]
 pub struct Semaphore {
-    application: Application,
+    request: LockRequest,
     permits: u64,
 }
 
@@ -60,7 +60,7 @@ impl Semaphore {
     /// [`Lock::acquire`](super::Lock::acquire).
     pub async fn acquire(&self, count: u64) -> Result<Guard, Error> {
         self.check(count)?;
-        let prefix = self.application.place.clone()?.prefix();
+        let prefix = self.request.place.clone()?.prefix();
         let standing = |earlier: &[Holder]| match self.missing(earlier, count) {
             0 => Standing::First,
             missing => Standing::Short {
@@ -73,8 +73,8 @@ impl Semaphore {
             },
         };
         let has_stored = AtomicBool::new(false);
-        let claim = wait_in_line(|| self.enter(count, &has_stored), standing).await;
-        claim.map(Guard::new).map_err(|error| marked(error, &has_stored))
+        let waiter = wait_in_line(|| self.enter(count, &has_stored), standing).await;
+        waiter.map(Guard::new).map_err(|error| marked(error, &has_stored))
     }
 
     /// Does the same as [`Semaphore::acquire`] for up to this time. Returns `None` if the permits were not free in
@@ -100,36 +100,36 @@ impl Semaphore {
         }
         let has_stored = AtomicBool::new(false);
         let failed = |error| marked(error, &has_stored);
-        let claim = self.enter(count, &has_stored).await.map_err(failed)?;
-        let earlier = claim.earlier().await.map_err(failed)?;
+        let waiter = self.enter(count, &has_stored).await.map_err(failed)?;
+        let earlier = waiter.earlier().await.map_err(failed)?;
         if self.missing(&earlier, count) > 0 {
             // After an error, the key stays until its lease expires.
-            claim.release().await.map_err(Error::after_write)?;
+            waiter.release().await.map_err(Error::after_write)?;
             return Ok(None);
         }
-        Ok(Some(Guard::new(claim)))
+        Ok(Some(Guard::new(waiter)))
     }
 
-    async fn enter(&self, count: u64, has_stored: &AtomicBool) -> Result<Claim, Error> {
+    async fn enter(&self, count: u64, has_stored: &AtomicBool) -> Result<Waiter, Error> {
         self.check(count)?;
-        let shared = self.application.place.clone()?.shared();
-        let application = Application {
+        let shared = self.request.place.clone()?.shared();
+        let request = LockRequest {
             role: count.to_string(),
-            ..self.application.clone()
+            ..self.request.clone()
         };
         loop {
             has_stored.fetch_or(self.agree(&shared).await?, Ordering::Relaxed);
             // Checked again with the put: the number may have changed since the first check.
             let is_agreed = key(&shared).value().is(self.permits.to_string());
-            if let Some(claim) = application.enter_if(vec![is_agreed]).await? {
-                return Ok(claim);
+            if let Some(waiter) = request.enter_if(vec![is_agreed]).await? {
+                return Ok(waiter);
             }
         }
     }
 
     /// Stores the number of permits, or checks that the stored one is the same. Returns whether it has stored it.
     async fn agree(&self, shared: &str) -> Result<bool, Error> {
-        let concord = &self.application.concord;
+        let concord = &self.request.concord;
         let mut found = concord.get(shared).await?.data;
         if found.is_none() {
             let put = key(shared).put(self.permits.to_string());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::link::PATIENCE;
-use crate::interface::recipes::{Application, Kind, Place};
+use crate::interface::recipes::{Kind, LockRequest, Place};
 use crate::testing::Cluster;
 use crate::{Concord, Config};
 
@@ -70,7 +70,7 @@ async fn i38_a_waiter_that_is_sent_away_leaves_no_key_once_the_cluster_answers()
     let (cluster, follower) = start().await;
     let other = cluster.node((follower + 1) % 3);
     let _holder = other.lock("x").ttl(HOUR).acquire().await.unwrap();
-    let mut request = Application::new(cluster.node(follower), Place::new(Kind::Lock, "x"));
+    let mut request = LockRequest::new(cluster.node(follower), Place::new(Kind::Lock, "x"));
     request.ttl = HOUR;
     let cut_off = async {
         wait_for_holders(cluster.node(follower), 2).await;

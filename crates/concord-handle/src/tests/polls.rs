@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::link::remote;
-use crate::interface::recipes::{Application, ClientKey, Held, Kind, Place};
+use crate::interface::recipes::{ClientKey, Held, Kind, LockRequest, Place};
 use crate::testing::Cluster;
 use crate::{Concord, Error, ErrorKind};
 
@@ -11,7 +11,7 @@ const HOUR: Duration = Duration::from_hours(1);
 const WEEK: Duration = Duration::from_hours(7 * 24);
 
 async fn request(db: &Concord, wait: Duration, idempotency_key: Option<&[u8]>) -> Result<Held, Error> {
-    let mut request = Application::new(db, Place::new(Kind::Lock, "x"));
+    let mut request = LockRequest::new(db, Place::new(Kind::Lock, "x"));
     request.ttl = WEEK;
     request.acquire_for_client(wait, idempotency_key).await
 }

@@ -19,7 +19,7 @@ use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::hold::{
     self, HolderBody, LeaseOfBody, LeaseOfParams, NamesParams, PathName, StayParams, StaysQueued, Wish,
 };
-use concord_kv::interface::recipes::{Application, Kind, Place};
+use concord_kv::interface::recipes::{Kind, LockRequest, Place};
 use concord_kv::recipes::Holder;
 
 /// The parameters for joining an election as a candidate.
@@ -116,8 +116,8 @@ pub(crate) async fn proclaim(
 ) -> ApiResult {
     let value = value_of(&body.value, body.format)?;
     let lease = hold::lease_id(body.lease)?;
-    let application = Application::new(&app.concord, Place::new(Kind::Election, name));
-    let revision = application.proclaim(lease, value, idempotency.bytes()).await?;
+    let request = LockRequest::new(&app.concord, Place::new(Kind::Election, name));
+    let revision = request.proclaim(lease, value, idempotency.bytes()).await?;
     let answer = ProclaimedBody {
         revision: revision.get(),
     };

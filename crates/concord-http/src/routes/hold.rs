@@ -27,7 +27,7 @@ use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::scan::limit;
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
-use concord_kv::interface::recipes::{Application, ClientKey, Held, Home, Kind, Place};
+use concord_kv::interface::recipes::{ClientKey, Held, Home, Kind, LockRequest, Place};
 pub(crate) use concord_kv::interface::report::NamesAnswer;
 use concord_kv::interface::report::{NameBody, Report};
 use concord_kv::interface::{ReadPlan, counted_once};
@@ -196,30 +196,28 @@ pub(crate) struct Wish {
 
 /// Acquires a name at once, or within the time that the request is ready to wait.
 pub(crate) async fn take(app: &App, kind: Kind, name: String, wish: Wish) -> ApiResult {
-    let mut application = Application::new(&app.concord, Place::new(kind, name.clone()));
-    application.value = Ok(wish.value);
+    let mut request = LockRequest::new(&app.concord, Place::new(kind, name.clone()));
+    request.value = Ok(wish.value);
     match (wish.ttl, wish.lease) {
         (Some(_), Some(_)) => {
             return Err(ApiError::invalid_request(
                 "ttl cannot be combined with lease: the lease has a ttl already",
             ));
         }
-        (Some(ttl), None) => application.ttl = body::ttl(&ttl)?,
-        (None, lease) => application.lease = lease.map(lease_id).transpose()?,
+        (Some(ttl), None) => request.ttl = body::ttl(&ttl)?,
+        (None, lease) => request.lease = lease.map(lease_id).transpose()?,
     }
-    if wish.stays.0 && application.lease.is_none() {
+    if wish.stays.0 && request.lease.is_none() {
         return Err(refuse_stay(
             "needs the field `lease`, because only a lease of your own can keep a place",
         ));
     }
-    application.stays_queued = wish.stays.0;
+    request.stays_queued = wish.stays.0;
     let wait = match wish.wait {
         None => Duration::ZERO,
         Some(text) => wait_of(&text)?,
     };
-    let held = application
-        .acquire_for_client(wait, wish.idempotency.bytes())
-        .await?;
+    let held = request.acquire_for_client(wait, wish.idempotency.bytes()).await?;
     ok(held_body(name, &held), held.token)
 }
 
@@ -254,12 +252,12 @@ pub(crate) async fn release(key: ClientKey, token: Option<u64>, idempotency: Ide
 
 /// Returns the holder of a name and the queue for it.
 pub(crate) async fn show(app: &App, kind: Kind, name: String, common: &ReadParams) -> ApiResult {
-    let application = Application::new(&app.concord, Place::new(kind, name.clone()));
+    let request = LockRequest::new(&app.concord, Place::new(kind, name.clone()));
     let plan = app.plan(common)?;
     let scan = app
         .concord
         .scan()
-        .prefix(application.place.clone()?.prefix())
+        .prefix(request.place.clone()?.prefix())
         .plan(plan);
     // Keys are in the order of leases, not of tokens, so the holder can be on the last page.
     let page = scan.limit(SCAN_PAGE_RECORDS_MAX).all().await;
@@ -270,7 +268,7 @@ pub(crate) async fn show(app: &App, kind: Kind, name: String, common: &ReadParam
         Err(error) => error.kind() == ErrorKind::Forbidden,
     };
     if shows_nobody {
-        application.check_sight().await?;
+        request.check_sight().await?;
     }
     let page = page?;
     let mut holders: Vec<Holder> = page.records.into_iter().map(Holder::new).collect();

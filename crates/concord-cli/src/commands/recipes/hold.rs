@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use concord_http::json::ttl_text;
-use concord_kv::interface::recipes::{Application, Kind, Place};
+use concord_kv::interface::recipes::{Kind, LockRequest, Place};
 use concord_kv::limits::LEASE_MARGIN;
 use concord_kv::recipes::{Guard, Holder};
 use concord_kv::{Concord, Error, ErrorKind, Value};
@@ -49,16 +49,16 @@ pub(super) async fn hold(
     args: &HoldArgs,
     work: impl AsyncFnOnce(Supervisor<'_, Held>) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    let mut application = Application::for_guard(db, Place::new(kind, name));
-    application.ttl = ttl_text(&args.ttl)?;
-    application.value = Ok(Value::text(value));
+    let mut request = LockRequest::for_guard(db, Place::new(kind, name));
+    request.ttl = ttl_text(&args.ttl)?;
+    request.value = Ok(Value::text(value));
     let mut signals = Signals::for_job()?;
     let acquired = tokio::select! {
         biased;
         // After a signal, the command must not start.
         signal = signals.next() => Err(CliError::Exited(Outcome::Killed(signal.number()).code())),
-        acquired = acquire(&application, args.wait) => acquired,
-        never = note_holder(name, &application) => match never {},
+        acquired = acquire(&request, args.wait) => acquired,
+        never = note_holder(name, &request) => match never {},
     };
     let guard = match acquired {
         Ok(guard) => guard,
@@ -70,7 +70,7 @@ pub(super) async fn hold(
     let mut held = Held {
         guard,
         is_election: kind == Kind::Election,
-        ttl: application.ttl,
+        ttl: request.ttl,
     };
     let outcome = work(Supervisor {
         held: &mut held,
@@ -88,23 +88,23 @@ pub(super) async fn hold(
     outcome
 }
 
-async fn acquire(application: &Application, wait: Option<Duration>) -> Result<Guard, CliError> {
-    let claim = match wait {
-        Some(wait) => application.take_alone(wait).await,
-        None => application.wait_alone().await,
+async fn acquire(request: &LockRequest, wait: Option<Duration>) -> Result<Guard, CliError> {
+    let waiter = match wait {
+        Some(wait) => request.take_alone(wait).await,
+        None => request.wait_alone().await,
     };
-    match claim {
-        Ok(claim) => Ok(claim.into()),
-        Err(error) => Err(with_hint(error, application).await),
+    match waiter {
+        Ok(waiter) => Ok(waiter.into()),
+        Err(error) => Err(with_hint(error, request).await),
     }
 }
 
 /// Adds to a refusal what the user can do, or which client is in the way.
-async fn with_hint(error: Error, application: &Application) -> CliError {
-    let hint = if error.kind() == ErrorKind::QuotaExceeded && application.ttl > FULL_STORE_TTL_MAX {
+async fn with_hint(error: Error, request: &LockRequest) -> CliError {
+    let hint = if error.kind() == ErrorKind::QuotaExceeded && request.ttl > FULL_STORE_TTL_MAX {
         "a full store still grants a lease with --ttl 10m or less".to_owned()
     } else if error.kind() == ErrorKind::ConditionFailed
-        && let Ok(line) = application.line().await
+        && let Ok(line) = request.line().await
         && let Some(holder) = line.holders.first()
     {
         format!("the holder is {}", described(holder))
@@ -123,10 +123,10 @@ fn described(holder: &Holder) -> String {
 }
 
 /// Says once why this process waits.
-async fn note_holder(name: &str, application: &Application) -> Infallible {
+async fn note_holder(name: &str, request: &LockRequest) -> Infallible {
     sleep(NOTE_DELAY).await;
     // A client that is alone in the queue may be this process.
-    if let Ok(line) = application.line().await
+    if let Ok(line) = request.line().await
         && let [holder, _, ..] = line.holders.as_slice()
     {
         note(&format!(

@@ -24,16 +24,16 @@ use crate::concord::retried::has_write_id;
 use crate::concord::write_id::with_write_id;
 use crate::concord::{Concord, Leased, carried};
 use crate::error::{Error, ErrorKind};
-use crate::recipes::claim::{Application, Claim};
 use crate::recipes::entrance::{self, Entered};
 use crate::recipes::guard::within;
-use crate::recipes::line::{Freshness, Holder, Line};
+use crate::recipes::wait_queue::{Freshness, Holder, WaitQueue};
+use crate::recipes::waiter::{LockRequest, Waiter};
 use crate::txn::{StepResult, Transacted, Transaction, key, prefix};
 
 const HAS_ENDED: &str =
     "the request with this idempotency key has ended and holds nothing: use a new key to try again";
 
-impl Application {
+impl LockRequest {
     /// Acquires the name for a client, at once or within `wait`. Without a lease, the request grants one.
     ///
     /// # Errors
@@ -78,8 +78,8 @@ impl Application {
             Err(error) => return Err(error),
         };
         let queued = Queued {
-            application: self,
-            claim: self.claim_of_client(lease.id, entered.token)?,
+            request: self,
+            waiter: self.waiter_of_client(lease.id, entered.token)?,
             lease,
             entered,
             retry,
@@ -172,8 +172,8 @@ impl Drop for Cleanup {
 
 /// A request whose key has entered the queue.
 struct Queued<'a> {
-    application: &'a Application,
-    claim: Claim,
+    request: &'a LockRequest,
+    waiter: Waiter,
     lease: Leased,
     entered: Entered,
     retry: Retry,
@@ -191,11 +191,11 @@ enum Position {
 
 impl Queued<'_> {
     fn concord(&self) -> &Concord {
-        &self.application.concord
+        &self.request.concord
     }
 
     const fn has_lease_of_client(&self) -> bool {
-        self.application.lease.is_some()
+        self.request.lease.is_some()
     }
 
     async fn settle(self) -> Result<Outcome, Error> {
@@ -229,7 +229,7 @@ impl Queued<'_> {
         }
         let renews = !self.has_lease_of_client();
         let _renewals = renews.then(|| self.concord().keep_renewing(self.lease));
-        match within(self.wait, self.claim.wait_until_first()).await? {
+        match within(self.wait, self.waiter.wait_until_first()).await? {
             Some(()) => Ok(Position::First),
             None => self.look().await,
         }
@@ -237,8 +237,8 @@ impl Queued<'_> {
 
     /// Reads the current position.
     async fn look(&self) -> Result<Position, Error> {
-        let line = unreserved(Line::read(self.concord(), self.claim.place(), Freshness::Now).await)?;
-        let is_own = |holder: &Holder| holder.key == *self.claim.key() && holder.token == self.entered.token;
+        let line = unreserved(WaitQueue::read(self.concord(), self.waiter.place(), Freshness::Now).await)?;
+        let is_own = |holder: &Holder| holder.key == *self.waiter.key() && holder.token == self.entered.token;
         Ok(match line.holders.iter().position(is_own) {
             Some(0) => Position::First,
             Some(_) => Position::Behind(line.into_first()),
@@ -266,7 +266,7 @@ impl Queued<'_> {
 
     /// Gives the key of an earlier request the value of this one. A request without a value changes none.
     async fn update_value(&self) -> Result<(), Error> {
-        let value = self.application.value.clone()?;
+        let value = self.request.value.clone()?;
         let Some(earlier) = &self.entered.earlier else {
             return Ok(());
         };
@@ -281,9 +281,9 @@ impl Queued<'_> {
 
     /// Ends a request whose time is over.
     async fn give_up(&self, holder: Option<Holder>) -> Result<Held, Error> {
-        let refusal = self.application.held_by(holder.as_ref());
+        let refusal = self.request.held_by(holder.as_ref());
         // A request that does not wait has found the key of another one, which may still be waiting.
-        if self.has_lease_of_client() && (self.application.stays_queued || self.wait.is_zero()) {
+        if self.has_lease_of_client() && (self.request.stays_queued || self.wait.is_zero()) {
             return Err(self.still_queued(refusal));
         }
         match self.leave().await.map_err(unconfirmed)? {
@@ -357,16 +357,16 @@ impl Queued<'_> {
 
     async fn delete_unless_first(&self, sender: &Concord) -> Result<Transacted, Error> {
         let token = self.entered.token;
-        let is_own = || key(self.claim.key()).create_revision().is(token);
+        let is_own = || key(self.waiter.key()).create_revision().is(token);
         let before = Revision::new(token.get().saturating_sub(1));
-        let queue = prefix(self.claim.place().prefix());
+        let queue = prefix(self.waiter.place().prefix());
         let txn = Transaction::new()
             .when(is_own())
             .when(queue.create_revision().is_greater_than(before))
             .otherwise(
                 Transaction::new()
                     .when(is_own())
-                    .then(key(self.claim.key()).delete()),
+                    .then(key(self.waiter.key()).delete()),
             );
         let idempotency_key = self.poll.map(|poll| poll.exit_key(token));
         send(sender, txn, idempotency_key.as_deref()).await
@@ -374,7 +374,7 @@ impl Queued<'_> {
 
     fn held(&self, lease: Leased) -> Held {
         Held {
-            key: self.claim.key().clone(),
+            key: self.waiter.key().clone(),
             token: self.entered.token,
             lease,
         }
@@ -388,11 +388,11 @@ impl Queued<'_> {
     fn ended(&self) -> Error {
         match self.retry {
             // An earlier copy may have reported a success.
-            Retry::WriteId => unconfirmed(self.claim.lost_error()),
+            Retry::WriteId => unconfirmed(self.waiter.lost_error()),
             Retry::IdempotencyKey if self.has_lease_of_client() => {
-                self.claim.lost_error().with_message(HAS_ENDED)
+                self.waiter.lost_error().with_message(HAS_ENDED)
             }
-            Retry::None | Retry::IdempotencyKey => self.ended_while_waiting(self.claim.lost_error()),
+            Retry::None | Retry::IdempotencyKey => self.ended_while_waiting(self.waiter.lost_error()),
         }
     }
 
@@ -426,25 +426,25 @@ mod tests {
     async fn no_request_writes_with_the_reservation_of_a_page() {
         let cluster = Cluster::start(1).await.unwrap();
         for kind in [Kind::Lock, Kind::Election] {
-            let mut application = Application::new(cluster.node(0), Place::new(kind, "x"));
-            application.ttl = HOUR;
-            let acquire = application.acquire_for_client(Duration::ZERO, Some(kind.root().as_bytes()));
+            let mut request = LockRequest::new(cluster.node(0), Place::new(kind, "x"));
+            request.ttl = HOUR;
+            let acquire = request.acquire_for_client(Duration::ZERO, Some(kind.root().as_bytes()));
             let first = keeps_no_memory(acquire).await.unwrap();
 
-            let proclaim = application.proclaim(first.lease.id, Value::text("value"), None);
+            let proclaim = request.proclaim(first.lease.id, Value::text("value"), None);
             keeps_no_memory(proclaim).await.unwrap();
 
-            let give_up = application.acquire_for_client(Duration::from_millis(1), None);
+            let give_up = request.acquire_for_client(Duration::from_millis(1), None);
             let refusal = keeps_no_memory(give_up).await.unwrap_err();
             assert_eq!(refusal.kind(), ErrorKind::ConditionFailed);
 
             let release = async {
-                while application.line().await.unwrap().holders.len() < 2 {
+                while request.line().await.unwrap().holders.len() < 2 {
                     tokio::task::yield_now().await;
                 }
                 cluster.node(0).lease_revoke(first.lease.id).await.unwrap();
             };
-            let wait = keeps_no_memory(application.acquire_for_client(HOUR, None));
+            let wait = keeps_no_memory(request.acquire_for_client(HOUR, None));
             let (second, ()) = tokio::join!(wait, release);
             assert!(second.unwrap().token > first.token);
         }

@@ -24,12 +24,12 @@ use crate::concord::Concord;
 use crate::concord::new_lease::{derived_lease_id, digest_of};
 use crate::concord::poll_series::Series;
 use crate::error::{Error, ErrorKind};
-use crate::recipes::claim::Application;
+use crate::recipes::waiter::LockRequest;
 use crate::txn::{Transaction, key};
 
 /// All requests of a client that have one idempotency key and the same content.
 pub(super) struct Polls<'a> {
-    application: &'a Application,
+    request: &'a LockRequest,
     wait: Duration,
     client_key: &'a [u8],
     lease: LeaseId,
@@ -56,16 +56,16 @@ impl Poll {
 
 impl<'a> Polls<'a> {
     pub(super) async fn new(
-        application: &'a Application,
+        request: &'a LockRequest,
         wait: Duration,
         client_key: &'a [u8],
     ) -> Result<Self, Error> {
-        let prefix = application.place.clone()?.prefix();
-        let value = application.value.clone()?;
-        let lease = match application.lease {
+        let prefix = request.place.clone()?.prefix();
+        let value = request.value.clone()?;
+        let lease = match request.lease {
             Some(lease) => lease,
             None => {
-                let caller = application.concord.whoami().await?.principal;
+                let caller = request.concord.whoami().await?.principal;
                 derived_lease_id(&[caller.as_bytes(), client_key, prefix.as_bytes(), value.bytes()])
             }
         };
@@ -78,7 +78,7 @@ impl<'a> Polls<'a> {
             &[u8::from(wait.is_zero())],
         ]);
         Ok(Self {
-            application,
+            request,
             wait,
             client_key,
             lease,
@@ -88,13 +88,13 @@ impl<'a> Polls<'a> {
 
     /// Makes attempts until one of them shows the present state of the name.
     pub(super) async fn acquire(&self) -> Result<Held, Error> {
-        let application = self.application;
-        let deadline = Instant::now() + application.concord.request_timeout();
+        let request = self.request;
+        let deadline = Instant::now() + request.concord.request_timeout();
         let first_key = self.poll(0).entry_key;
-        let (start, is_start_old) = application.concord.poll_position(self.series, &first_key).await?;
+        let (start, is_start_old) = request.concord.poll_position(self.series, &first_key).await?;
         let mut number = start;
         loop {
-            let outcome = application.attempt(self.wait, Some(&self.poll(number))).await;
+            let outcome = request.attempt(self.wait, Some(&self.poll(number))).await;
             // Otherwise each request would spend the rate of its tenant on the earlier poll, and none would get further.
             if number > start
                 && outcome
@@ -107,10 +107,10 @@ impl<'a> Polls<'a> {
                 Outcome::Acquired(held) => return Ok(held),
                 Outcome::Taken if number == start && is_start_old => {}
                 Outcome::Taken => {
-                    let line = unreserved(application.line().await)?;
+                    let line = unreserved(request.line().await)?;
                     let is_queued = line.holders.iter().any(|holder| holder.lease == self.lease);
                     if !line.holders.is_empty() && !is_queued {
-                        return Err(application.held_by(line.holders.first()));
+                        return Err(request.held_by(line.holders.first()));
                     }
                 }
                 // No read shows whether the quota is still spent. So a refusal counts once, and the next poll gets the next key.
@@ -134,8 +134,8 @@ impl<'a> Polls<'a> {
     ///
     /// The transaction changes nothing, and is different each time. So the store reports a second one as a conflict.
     async fn report_once(&self, number: u64) -> Result<bool, Error> {
-        let concord = &self.application.concord;
-        let own = self.application.place.clone()?.key("", self.lease);
+        let concord = &self.request.concord;
+        let own = self.request.place.clone()?.key("", self.lease);
         let random = Revision::new(u64::from_be_bytes(concord.random()?) >> 1);
         let txn = Transaction::new().when(key(&own).create_revision().is(random));
         let (txn, report_key) = (&txn, &self.series.report_key(number));
@@ -149,7 +149,7 @@ impl<'a> Polls<'a> {
 
     fn poll(&self, number: u64) -> Poll {
         // Nodes of earlier releases send the client's own key with a new lease, and a retry may reach one of them.
-        let entry_key = match number == 0 && self.application.lease.is_none() {
+        let entry_key = match number == 0 && self.request.lease.is_none() {
             true => self.client_key.to_vec(),
             false => self.series.entry_key(number),
         };
@@ -174,13 +174,10 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn i38_the_store_remembers_a_refusal_as_long_as_the_client_polls() {
         let cluster = Cluster::start(1).await.unwrap();
-        let mut application = Application::new(cluster.node(0), Place::new(Kind::Lock, "x"));
-        application.ttl = 100 * HOUR;
-        application
-            .acquire_for_client(Duration::ZERO, None)
-            .await
-            .unwrap();
-        let polls = Polls::new(&application, Duration::ZERO, b"key").await.unwrap();
+        let mut request = LockRequest::new(cluster.node(0), Place::new(Kind::Lock, "x"));
+        request.ttl = 100 * HOUR;
+        request.acquire_for_client(Duration::ZERO, None).await.unwrap();
+        let polls = Polls::new(&request, Duration::ZERO, b"key").await.unwrap();
         let mut numbers = Vec::new();
         for _ in 0..60 {
             assert_eq!(

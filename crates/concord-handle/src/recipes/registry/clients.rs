@@ -17,9 +17,9 @@ use crate::concord::write::unexpected_reply;
 use crate::error::{Error, ErrorKind};
 use crate::recipes::Observation;
 use crate::recipes::client::{ClientKey, Held, unconfirmed, with_lease_of_client};
-use crate::recipes::line::Line;
 use crate::recipes::name::{Kind, Place};
 use crate::recipes::observer::{self, Holders, by_key};
+use crate::recipes::wait_queue::WaitQueue;
 use crate::watch::Watcher;
 
 /// Turns a list into the bytes that a client receives.
@@ -152,7 +152,7 @@ impl ClientObserver {
             self.source = Some(Source::Own(lists.map_ok(|(_, list)| list).boxed()));
             return Ok(None);
         };
-        let line = Line::seen(&self.concord, &self.place, self.plan).await?;
+        let line = WaitQueue::seen(&self.concord, &self.place, self.plan).await?;
         // No instance has an empty name, so this key never changes.
         let watcher = self.concord.watch().key(self.place.prefix()).eventual().await?;
         let own_state = ReadPlan::new(ReadConsistency::Eventual, self.plan.timeout);

@@ -20,7 +20,7 @@ use super::{Entry, REGISTER, Registry};
 use crate::concord::{Concord, IntoValue, Leased, carried, ttl_millis};
 use crate::error::{Error, ErrorKind};
 use crate::limits::RECIPE_LOOK_PAUSE;
-use crate::recipes::claim::OwnLease;
+use crate::recipes::waiter::OwnLease;
 use crate::txn::key;
 
 /// How many of its former leases a process remembers. None of them is renewed, so the older ones have expired.

@@ -79,7 +79,7 @@ pub(super) async fn check_sight(concord: &Concord, place: &Place) -> Result<(), 
 
 /// A queue at one revision.
 #[derive(Clone, Debug)]
-pub struct Line {
+pub struct WaitQueue {
     /// The clients in the order of their tokens. The first one has waited longest.
     pub holders: Vec<Holder>,
     pub(crate) revision: Revision,
@@ -128,7 +128,7 @@ pub(super) async fn seen_keys(concord: &Concord, place: &Place, plan: ReadPlan) 
     page
 }
 
-impl Line {
+impl WaitQueue {
     fn new(page: Page) -> Self {
         let mut holders: Vec<Holder> = page.records.into_iter().map(Holder::new).collect();
         holders.sort_by_key(|holder| holder.token);

@@ -1,6 +1,6 @@
-//! A place in a queue: a key on a lease that this process renews until the place is no longer needed.
+//! A request for a lock, and its entry in the wait queue: a key on a lease that this process renews while it needs the key.
 //!
-//! The key never outlives the claim for long. When a claim is dropped, its lease is revoked in the background, also
+//! The key never outlives the waiter for long. When a waiter is dropped, its lease is revoked in the background, also
 //! after an outage. If the client's token was revoked in the meantime, the client may no longer revoke
 //! the lease, so the node does it.
 
@@ -15,10 +15,10 @@ use tokio::runtime::Handle;
 
 use super::entrance::{self, Entered};
 use super::guard::within;
-use super::line::{Freshness, Holder, Line, check_rights, check_sight};
 use super::name::Place;
 use super::own_key::OwnKey;
 use super::queue::{Standing, wait_for_turn};
+use super::wait_queue::{Freshness, Holder, WaitQueue, check_rights, check_sight};
 use crate::concord::background::{TrackedLease, detached};
 use crate::concord::retried::has_write_id;
 use crate::concord::{Concord, HeldLease, carried};
@@ -26,9 +26,9 @@ use crate::error::{Error, ErrorKind};
 use crate::limits::{RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
 use crate::txn::{Transaction, When};
 
-/// A request for a place in a queue, before it is sent.
+/// A request for a lock or a similar recipe, before it is sent.
 #[derive(Clone, Debug)]
-pub struct Application {
+pub struct LockRequest {
     pub(crate) concord: Concord,
     /// The name that the client requests.
     pub place: Result<Place, Error>,
@@ -42,16 +42,16 @@ pub struct Application {
     pub lease: Option<LeaseId>,
     /// Whether a client with such a lease stays in the queue when its time to wait is over.
     pub stays_queued: bool,
-    /// Whether a shutdown ends the claim. An interface claims for its clients, whose locks outlast the node.
+    /// Whether a shutdown ends the waiter. An interface waits for its clients, whose locks outlast the node.
     pub(crate) ends_at_shutdown: bool,
 }
 
 /// The permissions that a holder needs for its key: to take its place, to check that it still has it, and to leave.
 const HOLD: Permissions = Permissions::of(&[Permission::Read, Permission::Write, Permission::Delete]);
 
-/// A place in a queue.
+/// An entry in a wait queue. It stays there while it holds the lock.
 #[derive(Debug)]
-pub struct Claim {
+pub struct Waiter {
     pub(super) own: OwnKey,
     place: Place,
     lease: Lease,
@@ -59,9 +59,9 @@ pub struct Claim {
     is_first: bool,
 }
 
-/// How the lease of a claim is renewed.
+/// How the lease of a waiter is renewed.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "most claims have a lease of their own")]
+#[expect(clippy::large_enum_variant, reason = "most waiters have a lease of their own")]
 enum Lease {
     /// A task of this process renews it.
     Ours(OwnLease),
@@ -177,7 +177,7 @@ impl Drop for OwnLease {
     }
 }
 
-impl Application {
+impl LockRequest {
     /// Creates a request with the default options.
     pub fn new(concord: &Concord, place: Result<Place, Error>) -> Self {
         Self {
@@ -207,8 +207,8 @@ impl Application {
     ///
     /// Those of a read; `forbidden` if the caller may not read the keys of the name, and `invalid_request` for an
     /// invalid name.
-    pub async fn line(&self) -> Result<Line, Error> {
-        Line::seen(&self.concord, &self.place.clone()?, self.concord.read_plan()).await
+    pub async fn line(&self) -> Result<WaitQueue, Error> {
+        WaitQueue::seen(&self.concord, &self.place.clone()?, self.concord.read_plan()).await
     }
 
     /// Rejects a caller that may not read who holds the name.
@@ -236,7 +236,7 @@ impl Application {
     }
 
     /// Takes a place at the end of the queue.
-    pub(crate) async fn enter(&self) -> Result<Claim, Error> {
+    pub(crate) async fn enter(&self) -> Result<Waiter, Error> {
         self.enter_if(Vec::new()).await?.ok_or_else(|| {
             let message = "the place in the queue is taken: its key is attached to another lease";
             Error::new(ErrorKind::AlreadyExists, message)
@@ -244,7 +244,7 @@ impl Application {
     }
 
     /// Takes a place if all of these conditions are true.
-    pub(crate) async fn enter_if(&self, conditions: Vec<When>) -> Result<Option<Claim>, Error> {
+    pub(crate) async fn enter_if(&self, conditions: Vec<When>) -> Result<Option<Waiter>, Error> {
         let (place, value) = (self.place.clone()?, self.value.clone()?);
         self.check_rights(&place).await?;
         let mut lease = match self.lease {
@@ -258,20 +258,20 @@ impl Application {
             own.queue = Some(place.prefix());
         }
         let txn = entrance::transaction(&place, &self.role, lease.id(), &value, &conditions);
-        let mut claim = self.claim(lease)?;
-        Ok(claim.put(txn).await?.then_some(claim))
+        let mut waiter = self.waiter(lease)?;
+        Ok(waiter.put(txn).await?.then_some(waiter))
     }
 
-    /// Returns the claim of a key that a client has written with its lease.
+    /// Returns the waiter of a key that a client has written with its lease.
     #[cfg(feature = "embedded")]
-    pub(super) fn claim_of_client(&self, lease: LeaseId, token: Revision) -> Result<Claim, Error> {
-        let mut claim = self.claim(Lease::Theirs(lease))?;
-        claim.own.token = token;
-        claim.own.seen = token;
-        Ok(claim)
+    pub(super) fn waiter_of_client(&self, lease: LeaseId, token: Revision) -> Result<Waiter, Error> {
+        let mut waiter = self.waiter(Lease::Theirs(lease))?;
+        waiter.own.token = token;
+        waiter.own.seen = token;
+        Ok(waiter)
     }
 
-    fn claim(&self, lease: Lease) -> Result<Claim, Error> {
+    fn waiter(&self, lease: Lease) -> Result<Waiter, Error> {
         let place = self.place.clone()?;
         let own = OwnKey {
             concord: self.concord.clone(),
@@ -281,7 +281,7 @@ impl Application {
             cluster_changes: self.concord.cluster_changes(),
             ttl: self.ttl,
         };
-        Ok(Claim {
+        Ok(Waiter {
             own,
             place,
             lease,
@@ -291,9 +291,9 @@ impl Application {
 }
 
 /// For recipes with a single holder.
-impl Application {
+impl LockRequest {
     /// Waits until this client is the first in the queue.
-    pub async fn wait_alone(&self) -> Result<Claim, Error> {
+    pub async fn wait_alone(&self) -> Result<Waiter, Error> {
         wait_in_line(|| self.enter(), |earlier| behind(earlier.last())).await
     }
 
@@ -301,14 +301,14 @@ impl Application {
     ///
     /// # Errors
     ///
-    /// That of [`Application::held_by_another`], and those of [`Lock::acquire`](super::Lock::acquire).
-    pub async fn take_alone(&self, patience: Duration) -> Result<Claim, Error> {
-        let mut claim = self.try_alone().await?;
-        if claim.is_none() && !patience.is_zero() {
-            claim = within(patience, self.wait_alone()).await?;
+    /// That of [`LockRequest::held_by_another`], and those of [`Lock::acquire`](super::Lock::acquire).
+    pub async fn take_alone(&self, patience: Duration) -> Result<Waiter, Error> {
+        let mut waiter = self.try_alone().await?;
+        if waiter.is_none() && !patience.is_zero() {
+            waiter = within(patience, self.wait_alone()).await?;
         }
-        match claim {
-            Some(claim) => Ok(claim),
+        match waiter {
+            Some(waiter) => Ok(waiter),
             None => Err(self.held_by_another().await),
         }
     }
@@ -340,25 +340,25 @@ impl Application {
     /// Enters the queue with one write, and reads nothing before it: for a request with a write id and a lease. Unless the
     /// client `waits`, the queue must be empty.
     #[doc(hidden)]
-    pub async fn enter_once(&self, waits: bool) -> Result<Option<Claim>, Error> {
+    pub async fn enter_once(&self, waits: bool) -> Result<Option<Waiter>, Error> {
         let is_empty = entrance::is_empty(&self.place.clone()?);
         self.enter_if(Vec::from_iter((!waits).then_some(is_empty))).await
     }
 
     /// Takes the place if the queue is empty.
-    pub async fn try_alone(&self) -> Result<Option<Claim>, Error> {
+    pub async fn try_alone(&self) -> Result<Option<Waiter>, Error> {
         self.check_hold().await?;
         // Reading the queue costs less than a lease that is not needed.
         let first = self.line().await?.into_first();
         if first.is_some_and(|first| Some(first.lease) != self.lease) {
             return Ok(None);
         }
-        let Some(claim) = self.enter_once(false).await? else {
+        let Some(waiter) = self.enter_once(false).await? else {
             return Ok(None);
         };
         // Another request with the same lease may have written the key, anywhere in the queue.
-        let is_first = claim.is_first || claim.earlier().await.map_err(Error::after_write)?.is_empty();
-        Ok(is_first.then_some(claim))
+        let is_first = waiter.is_first || waiter.earlier().await.map_err(Error::after_write)?.is_empty();
+        Ok(is_first.then_some(waiter))
     }
 }
 
@@ -371,7 +371,7 @@ impl Lease {
     }
 }
 
-impl Claim {
+impl Waiter {
     /// Puts the key once, with as many attempts as necessary to know the outcome.
     async fn put(&mut self, txn: Transaction) -> Result<bool, Error> {
         let mut may_have_written = false;
@@ -410,7 +410,7 @@ impl Claim {
         }
         let concord = self.concord();
         let look = |since| async move {
-            let line = Line::read(concord, &self.place, Freshness::Since(since)).await?;
+            let line = WaitQueue::read(concord, &self.place, Freshness::Since(since)).await?;
             Ok((self.before(&line).map_or(Standing::Lost, standing), line.revision))
         };
         let turn = tokio::select! {
@@ -435,12 +435,12 @@ impl Claim {
     /// `lease_not_found` if this client is no longer in the queue.
     pub(crate) async fn earlier(&self) -> Result<Vec<Holder>, Error> {
         let fresh = Freshness::Since(self.own.token);
-        let line = Line::read(&self.own.concord, &self.place, fresh).await?;
+        let line = WaitQueue::read(&self.own.concord, &self.place, fresh).await?;
         self.before(&line).map(<[Holder]>::to_vec)
     }
 
     /// Returns the clients of a queue that came before this one, if this one is still in it.
-    fn before<'a>(&self, line: &'a Line) -> Result<&'a [Holder], Error> {
+    fn before<'a>(&self, line: &'a WaitQueue) -> Result<&'a [Holder], Error> {
         let mine = |holder: &Holder| holder.key == self.own.key && holder.token == self.own.token;
         // The lease is checked after the view was read: a place in the queue is worth nothing without it.
         let place = line.holders.iter().position(mine).filter(|_| self.is_alive());
@@ -538,21 +538,21 @@ impl Claim {
 pub(super) async fn wait_in_line<E>(
     mut enter: impl FnMut() -> E,
     standing: impl Fn(&[Holder]) -> Standing + Sync,
-) -> Result<Claim, Error>
+) -> Result<Waiter, Error>
 where
-    E: Future<Output = Result<Claim, Error>>,
+    E: Future<Output = Result<Waiter, Error>>,
 {
-    let mut claim = enter().await?;
+    let mut waiter = enter().await?;
     loop {
-        match claim.wait(&standing).await {
+        match waiter.wait(&standing).await {
             Ok(seen) => {
-                claim.own.seen = seen;
-                return Ok(claim);
+                waiter.own.seen = seen;
+                return Ok(waiter);
             }
-            Err(error) if claim.needs_new_place(&error) => {
-                tracing::debug!(%error, key = %claim.key(), "lost the place in the queue, taking a new one");
-                claim = loop {
-                    match claim.concord().patiently(&mut enter).await {
+            Err(error) if waiter.needs_new_place(&error) => {
+                tracing::debug!(%error, key = %waiter.key(), "lost the place in the queue, taking a new one");
+                waiter = loop {
+                    match waiter.concord().patiently(&mut enter).await {
                         // The new lease has expired before its key was written.
                         Err(error) if error.kind() == ErrorKind::LeaseNotFound => {}
                         next => break next?,
