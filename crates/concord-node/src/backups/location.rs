@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::backups::archive::{Past, Plan};
 use crate::backups::restricted::Restricted;
-use crate::configuration::settings::standing::Standing;
+use crate::configuration::settings::run_mode::RunMode;
 use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
 use crate::error::Error;
 use crate::memory::budget::Budget;
@@ -101,17 +101,17 @@ impl BackupPlace {
     }
 
     /// Keeps a reader from changing the location, and a stand-in from using another one than the program.
-    pub(crate) fn restricted(self, standing: &Standing) -> Self {
-        if !standing.only_reads && standing.backups_gap.is_none() {
+    pub(crate) fn restricted(self, run_mode: &RunMode) -> Self {
+        if !run_mode.only_reads && run_mode.backups_gap.is_none() {
             return self;
         }
         let restricted = Restricted {
             target: Arc::clone(self.repository.plain_target()),
-            gap: standing.backups_gap.clone(),
+            gap: run_mode.backups_gap.clone(),
         };
         Self {
             repository: BackupRepository::new(Arc::new(restricted)).with_keys(self.repository.keys().clone()),
-            unreached_key_id: standing.key_id.clone(),
+            unreached_key_id: run_mode.key_id.clone(),
             ..self
         }
     }

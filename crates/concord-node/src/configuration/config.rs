@@ -52,8 +52,8 @@ use self::sizes::SizeOrigins;
 pub(crate) use self::tls::peer_tls;
 pub use self::tls::{TlsNames, open_tls};
 pub use crate::configuration::settings::error::{ConfigError, ConfigErrorKind, Place};
+pub(crate) use crate::configuration::settings::run_mode::RunMode;
 pub use crate::configuration::settings::s3::{BUILD_S3, S3Config, S3Credentials};
-pub(crate) use crate::configuration::settings::standing::Standing;
 pub(crate) use crate::configuration::settings::temporary::Temporary;
 pub use crate::configuration::settings::{AuthMode, BackupConfig, CompressionConfig};
 use crate::limits;
@@ -231,7 +231,7 @@ pub struct Config {
     pub interfaces: Vec<Arc<dyn Interface>>,
     /// Removes the data directory after the node has stopped.
     pub(crate) temporary: Option<Arc<Temporary>>,
-    pub(crate) standing: Standing,
+    pub(crate) run_mode: RunMode,
     pub(crate) size_origins: SizeOrigins,
 }
 
@@ -402,7 +402,7 @@ impl Config {
             compaction_interval: None,
             interfaces: Vec::new(),
             temporary: None,
-            standing: Standing::default(),
+            run_mode: RunMode::default(),
             size_origins: SizeOrigins::default(),
         }
     }

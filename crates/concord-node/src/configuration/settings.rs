@@ -3,8 +3,8 @@
 pub(crate) mod error;
 pub(crate) mod opener;
 pub(crate) mod role;
+pub(crate) mod run_mode;
 pub(crate) mod s3;
-pub(crate) mod standing;
 pub(crate) mod temporary;
 
 use std::path::PathBuf;

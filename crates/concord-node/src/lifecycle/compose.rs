@@ -46,7 +46,7 @@ use crate::backups::archive::Plan;
 use crate::backups::location::BackupPlace;
 use crate::configuration::certificates::Certificates;
 use crate::configuration::config::{Config, ConfigError, PeerConfig};
-use crate::configuration::settings::standing::RecordUse;
+use crate::configuration::settings::run_mode::RecordUse;
 use crate::lifecycle::background::state::watch_state;
 use crate::lifecycle::background::uses;
 use crate::lifecycle::first_token::Root;
@@ -97,7 +97,7 @@ pub fn open_with(
 async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<LocalNode, OpenError> {
     let mut addresses = Addresses::take(config, around.has_sockets()).await?;
     // A command would create a first token that no user gets to see.
-    let is_command = config.standing.record == RecordUse::Keeps || config.standing.only_reads;
+    let is_command = config.run_mode.record == RecordUse::Keeps || config.run_mode.only_reads;
     let root = if is_command { None } else { Root::settle(config)? };
     let directory = open_directory(config, around).await?;
     around.take_directory().map_err(|reason| OpenError::Shared {
@@ -156,12 +156,12 @@ async fn start_service(
     }: Observers,
 ) -> Result<Service, OpenError> {
     let backups =
-        BackupPlace::open(&config.data_dir, &config.backup, &**around)?.restricted(&config.standing);
+        BackupPlace::open(&config.data_dir, &config.backup, &**around)?.restricted(&config.run_mode);
     let node_observer = node_observer(running.node_id, &traces, &telemetry);
     let peer_address = running.peer_address().map(str::to_owned);
     let settings = node_config(config, around, peer_address, node_observer);
     let backlog_bytes =
-        (config.has_archive() || config.standing.keeps_log).then(|| around.archive_backlog_bytes());
+        (config.has_archive() || config.run_mode.keeps_log).then(|| around.archive_backlog_bytes());
     let node = Node::<Store>::start_with_reader(settings, directory, ports(running, around), backlog_bytes);
     let node = node.boxed().await?;
     let members = node.status().members.len();
@@ -372,7 +372,7 @@ async fn open_audit(
         return Ok(Recorder::off());
     };
     let data_dir = config.data_dir.clone();
-    if config.standing.only_reads {
+    if config.run_mode.only_reads {
         return Ok(Recorder::only_reading(&audit, &data_dir));
     }
     Ok(blocking(around, move || Recorder::open(&audit, &data_dir, node_id)).await??)
@@ -455,7 +455,7 @@ fn service_config(config: &Config, around: &Arc<dyn Surroundings>) -> ServiceCon
         value_bytes_max: config.value_bytes_max,
         watches_max: config.watches_max,
         memory_bytes: config.memory_bytes,
-        keeps_capacity: config.standing.keeps_capacity,
+        keeps_capacity: config.run_mode.keeps_capacity,
         guards_memory: config.role().is_server(),
         compression: config.compression,
         slow_request: config.slow_request,

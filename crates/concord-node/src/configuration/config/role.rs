@@ -36,7 +36,7 @@ impl Role {
 impl Config {
     /// Returns the role that the survey has found, or else the one that these settings ask for.
     pub(crate) fn role(&self) -> Role {
-        self.standing
+        self.run_mode
             .role
             .unwrap_or_else(|| Role::of(self, Opener::Program))
     }

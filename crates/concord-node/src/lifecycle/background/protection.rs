@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the task, if the mode is on. It ends with the node, or once the record exists.
 pub(crate) fn start(node: &LocalNode, config: &Config) {
-    if config.auth != AuthMode::On || config.standing.only_reads {
+    if config.auth != AuthMode::On || config.run_mode.only_reads {
         return;
     }
     let mut stopped = node.service().node().stopped();

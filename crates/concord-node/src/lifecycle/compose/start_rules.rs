@@ -24,9 +24,9 @@ pub(super) fn rules(config: &Config) -> StartRules {
     let mut rules = StartRules::default();
     rules.forms_no_cluster = config.allow_new_cluster == Some(false);
     rules.keeps_machine_version = config.keeps_machine_version;
-    rules.counts_downtime = config.standing.counts_downtime;
-    rules.clock_ahead = config.standing.clock_ahead;
-    rules.only_reads = config.standing.only_reads;
+    rules.counts_downtime = config.run_mode.counts_downtime;
+    rules.clock_ahead = config.run_mode.clock_ahead;
+    rules.only_reads = config.run_mode.only_reads;
     rules.stated_sizes = Some(config.stated_sizes());
     rules.cluster_name.clone_from(&config.cluster_name);
     (rules.from_archive, rules.takeover_after) = (config.from_archive, config.takeover_after);

@@ -51,7 +51,7 @@ impl Applied {
         Self {
             data_dir: absolute(&config.data_dir),
             settings,
-            settings_id: config.standing.settings_id.clone(),
+            settings_id: config.run_mode.settings_id.clone(),
             backup_folder,
             role,
             owner,

@@ -29,7 +29,7 @@ use super::needs::Folder;
 use super::server::{self, ServerRecord};
 use super::{LastOwner, Opener, Survey, presence, unused};
 use crate::configuration::config::Config;
-use crate::configuration::settings::standing::RecordUse;
+use crate::configuration::settings::run_mode::RecordUse;
 use crate::lifecycle::compose::{open_with, own_thread};
 use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
@@ -83,10 +83,10 @@ async fn start(config: Config) -> Result<LocalNode, OpenError> {
     let may_be_brief = !listens(&config) && config.temporary.is_none();
     if may_be_brief {
         node.service()
-            .await_capacity(config.standing.keeps_capacity)
+            .await_capacity(config.run_mode.keeps_capacity)
             .await;
     }
-    let has_no_client = config.standing.counts_downtime;
+    let has_no_client = config.run_mode.counts_downtime;
     // Without the runtime, the node has ended too.
     drop(tokio::task::spawn_blocking(move || keeper.begin(&started, &config)).await);
     node.running()
@@ -101,7 +101,7 @@ async fn start(config: Config) -> Result<LocalNode, OpenError> {
 
 /// Adds what the directory declares. A process that shares the directory has done that before it took the lock.
 fn with_declarations(config: Config) -> Result<Config, OpenError> {
-    if config.standing.role.is_some() {
+    if config.run_mode.role.is_some() {
         return Ok(config);
     }
     let surveyed = Survey::of(&config, Opener::Program, LastOwner::default()).into_unshared();
@@ -121,11 +121,11 @@ async fn apply_time(node: &Node<Store>, config: &Config) {
         let view = &node.published().view;
         (view.lease_count() > 0, view.now() > OsClock.now())
     };
-    if (config.standing.counts_downtime && has_leases) || (is_ahead && !config.is_member()) {
+    if (config.run_mode.counts_downtime && has_leases) || (is_ahead && !config.is_member()) {
         // A node that serves no client appends this entry when it does.
         drop(advance_clock(node).await);
     }
-    if !listens(config) && !config.standing.counts_downtime {
+    if !listens(config) && !config.run_mode.counts_downtime {
         // The record must show that no earlier lease is left. A failure keeps the extension.
         let deadline = Instant::now() + CLOCK_TIMEOUT;
         drop(node.read(ReadConsistency::Leader, deadline).boxed().await);
@@ -136,10 +136,10 @@ async fn apply_time(node: &Node<Store>, config: &Config) {
 pub(super) fn note_stop(config: &mut Config) {
     let found = Found::read(&manifest::root_of(&config.data_dir));
     if may_have_holders(config, &found) {
-        config.standing.counts_downtime = false;
+        config.run_mode.counts_downtime = false;
     }
     let ahead_ms = found.record().and_then(|record| record.clock_ahead_ms);
-    config.standing.clock_ahead = Millis::new(ahead_ms.filter(|_| !config.is_member()).unwrap_or(0));
+    config.run_mode.clock_ahead = Millis::new(ahead_ms.filter(|_| !config.is_member()).unwrap_or(0));
 }
 
 /// I36: returns whether a process that holds a lease may have outlived the last owner. Every owner asks this.
@@ -147,7 +147,7 @@ fn may_have_holders(config: &Config, found: &Found) -> bool {
     let has_remote_holders = match found.record() {
         Some(record) => record.has_remote_holders,
         // The settings of a command say nothing about the program.
-        None => listens(config) || config.standing.record != RecordUse::Replaces,
+        None => listens(config) || config.run_mode.record != RecordUse::Replaces,
     };
     has_remote_holders
         || config.is_member()

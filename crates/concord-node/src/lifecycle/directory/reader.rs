@@ -94,11 +94,11 @@ impl Survey {
     pub async fn read(&mut self, time: Time, memory_bytes: Option<u64>) -> Result<LocalNode, OpenError> {
         let mut config = self.config.clone();
         note_stop(&mut config);
-        config.standing.only_reads = true;
+        config.run_mode.only_reads = true;
         config.memory_bytes = memory_bytes;
         config.log.segment_bytes = LOG_SEGMENT_BYTES_MIN;
         let around = InMemory(Arc::new(OverlayDisk::new(Arc::new(OsDisk))));
-        let (applied, ahead) = (Applied::new(&config, None, None), config.standing.clock_ahead);
+        let (applied, ahead) = (Applied::new(&config, None, None), config.run_mode.clock_ahead);
         let node = open_with(config, Arc::new(around)).await?;
         applied.show_to(&node);
         if let Some(store) = usage_of(node.service().node()) {

@@ -218,12 +218,12 @@ impl Survey {
 
     /// Returns why this process cannot read the archive of the program.
     pub fn archive_gap(&self) -> Option<&str> {
-        let gap = self.config.standing.backups_gap.as_deref();
+        let gap = self.config.run_mode.backups_gap.as_deref();
         gap.filter(|_| self.facts.archive_gap.is_some())
     }
 
     pub(super) fn gaps(&self) -> Gaps {
-        let backups_gap = self.config.standing.backups_gap.clone();
+        let backups_gap = self.config.run_mode.backups_gap.clone();
         let mut declared = self.declared.named();
         let has_schedule = declared.any(|(_, needs)| needs.backup.interval_ms.is_some());
         Gaps {

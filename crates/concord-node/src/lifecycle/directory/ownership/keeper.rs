@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 
 use super::advance_clock;
 use crate::configuration::config::Config;
-use crate::configuration::settings::standing::RecordUse;
+use crate::configuration::settings::run_mode::RecordUse;
 use crate::lifecycle::client_writes::has_writes;
 use crate::lifecycle::directory::applied::Applied;
 use crate::lifecycle::directory::backup_folder::BackupFolder;
@@ -67,7 +67,7 @@ impl Keeper {
         let is_server = config.role().is_server();
         Self {
             data_dir: manifest::absolute(&config.data_dir),
-            is_command: config.standing.record == RecordUse::Keeps,
+            is_command: config.run_mode.record == RecordUse::Keeps,
             is_member: config.is_member(),
             listens,
             server_memory_bytes: is_server.then(|| memory_of(config)).flatten(),
@@ -131,14 +131,14 @@ impl Keeper {
     fn program_with(&self, mut own: Needs, config: &Config, found: &Found) -> Needs {
         let declared = Declarations::of(&self.data_dir, found, config.settings_file.as_deref());
         match (
-            config.standing.record == RecordUse::Continues,
+            config.run_mode.record == RecordUse::Continues,
             declared.first(),
             found.needs(),
         ) {
             (true, Some(program), _) => own = own.continuing(program, &self.data_dir),
             (false, _, Some(program)) => {
                 warn_of_dropped(&program.dropped_by(&own));
-                if config.standing.keeps_capacity {
+                if config.run_mode.keeps_capacity {
                     own.memory_bytes = program.memory_bytes;
                 }
             }

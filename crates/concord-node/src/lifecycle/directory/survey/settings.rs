@@ -14,7 +14,7 @@ use concord_raft::os::OsDisk;
 use super::Survey;
 use crate::backups::location;
 use crate::configuration::config::{AuditConfig, AuthMode, BackupConfig, Config};
-use crate::configuration::settings::standing::RecordUse;
+use crate::configuration::settings::run_mode::RecordUse;
 use crate::lifecycle::directory::Role;
 use crate::lifecycle::directory::copy::has_live_original;
 use crate::lifecycle::directory::declared::has_file;
@@ -83,13 +83,13 @@ impl Survey {
         self.config.memory_bytes = stated_bytes.or(self.config.memory_bytes);
         // From here on, the settings also have what they continue. This field keeps whether the process itself declares.
         self.config.is_declared = own.declares();
-        let standing = &mut self.config.standing;
-        standing.role = Some(role);
-        standing.record = record;
-        standing.keeps_capacity = !sets_limit;
+        let run_mode = &mut self.config.run_mode;
+        run_mode.role = Some(role);
+        run_mode.record = record;
+        run_mode.keeps_capacity = !sets_limit;
         // A guest that takes over may hold leases itself. The start looks for all other holders.
-        standing.counts_downtime = !matches!(role, Role::Guest | Role::ServerGuest);
-        standing.settings_id = self.declared.file.as_ref().map(|file| file.id.clone());
+        run_mode.counts_downtime = !matches!(role, Role::Guest | Role::ServerGuest);
+        run_mode.settings_id = self.declared.file.as_ref().map(|file| file.id.clone());
     }
 
     fn source(&self, own: &Config) -> Source {
@@ -214,7 +214,7 @@ impl Survey {
         if needs.requires_tokens {
             config.auth = AuthMode::On;
         }
-        config.backup.continuous |= needs.from_archive && config.standing.backups_gap.is_none();
+        config.backup.continuous |= needs.from_archive && config.run_mode.backups_gap.is_none();
     }
 
     /// Continues all that the settings of this process do not replace.
@@ -242,7 +242,7 @@ impl Survey {
         if self.config.audit.is_none() && self.facts.audit_gap.is_none() {
             self.follow_audit(needs, secrets);
         }
-        if self.config.backup == BackupConfig::default() && self.config.standing.backups_gap.is_none() {
+        if self.config.backup == BackupConfig::default() && self.config.run_mode.backups_gap.is_none() {
             self.follow_backups(needs, secrets);
         }
     }
@@ -263,7 +263,7 @@ impl Survey {
     fn follow_backups(&mut self, needs: &Needs, secrets: &Secrets<'_>) {
         let config = &mut self.config;
         let here = needs.here(&config.data_dir);
-        config.standing.key_id.clone_from(&needs.backup.key_id);
+        config.run_mode.key_id.clone_from(&needs.backup.key_id);
         match needs
             .backup
             .complete(config.backup.clone(), &secrets.backup, here)
@@ -276,7 +276,7 @@ impl Survey {
                     || config.has_archive()
                     || (has_schedule && !self.facts.role.stands_in());
                 self.facts.archive_gap = is_needed.then(|| gap.clone());
-                config.standing.backups_gap = Some(gap);
+                config.run_mode.backups_gap = Some(gap);
             }
         }
     }
@@ -305,7 +305,7 @@ impl Survey {
             };
         }
         // The program may have an archive elsewhere.
-        config.standing.keeps_log = is_command;
+        config.run_mode.keeps_log = is_command;
     }
 }
 

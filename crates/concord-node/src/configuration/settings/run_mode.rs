@@ -6,7 +6,7 @@ use super::role::Role;
 
 /// How a node differs from that of the program.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Standing {
+pub(crate) struct RunMode {
     /// `None` until a survey has added what the directory declares.
     pub(crate) role: Option<Role>,
     pub(crate) record: RecordUse,
