@@ -88,11 +88,11 @@ impl Remaining {
 /// it soon, because it keeps that part of the store in memory.
 #[derive(Clone)]
 pub struct Entry {
-    found: Found,
+    found: ReadResult,
 }
 
 #[derive(Clone)]
-enum Found {
+enum ReadResult {
     #[cfg_attr(
         not(feature = "embedded"),
         expect(dead_code, reason = "only a node has pinned records")
@@ -115,8 +115,8 @@ struct Copied {
 macro_rules! from_record {
     ($self:ident, $accessor:ident) => {
         match &$self.found {
-            Found::Pinned(record) => record.$accessor(),
-            Found::Owned(record) => record.$accessor,
+            ReadResult::Pinned(record) => record.$accessor(),
+            ReadResult::Owned(record) => record.$accessor,
         }
     };
 }
@@ -126,7 +126,7 @@ impl Entry {
     #[inline]
     pub(crate) fn pinned(record: PinnedRecord) -> Self {
         Self {
-            found: Found::Pinned(record),
+            found: ReadResult::Pinned(record),
         }
     }
 
@@ -141,15 +141,15 @@ impl Entry {
             lease: record.lease,
         };
         Self {
-            found: Found::Owned(Box::new(copied)),
+            found: ReadResult::Owned(Box::new(copied)),
         }
     }
 
     #[inline]
     fn stored(&self) -> StoredRef<'_> {
         match &self.found {
-            Found::Pinned(record) => record.stored(),
-            Found::Owned(record) => record.value.as_ref(),
+            ReadResult::Pinned(record) => record.stored(),
+            ReadResult::Owned(record) => record.value.as_ref(),
         }
     }
 
@@ -166,10 +166,10 @@ impl Entry {
     pub(crate) fn unpack(&mut self) -> Result<(), concord_core::CorruptValue> {
         if self.stored().is_packed() {
             let value = match &self.found {
-                Found::Pinned(record) => record.to_value()?,
-                Found::Owned(record) => record.value.clone().unpack()?,
+                ReadResult::Pinned(record) => record.to_value()?,
+                ReadResult::Owned(record) => record.value.clone().unpack()?,
             };
-            self.found = Found::Owned(Box::new(Copied {
+            self.found = ReadResult::Owned(Box::new(Copied {
                 value: value.into(),
                 create_revision: self.create_revision(),
                 mod_revision: self.mod_revision(),
@@ -238,8 +238,8 @@ impl Entry {
     /// Returns a copy of the value.
     pub fn to_value(&self) -> Value {
         match &self.found {
-            Found::Pinned(record) => record.to_value(),
-            Found::Owned(record) => record.value.clone().unpack(),
+            ReadResult::Pinned(record) => record.to_value(),
+            ReadResult::Owned(record) => record.value.clone().unpack(),
         }
         .expect("compressed values are decompressed before an entry is returned")
     }
@@ -388,7 +388,7 @@ impl Wire for Entry {
             lease: Wire::read(input)?,
         };
         Ok(Self {
-            found: Found::Owned(Box::new(copied)),
+            found: ReadResult::Owned(Box::new(copied)),
         })
     }
 }

@@ -22,4 +22,4 @@ mod tests;
 pub use builder::{InvalidQuery, OrderBy, Query};
 pub use cursor::QueryCursor;
 pub use explain::{Explanation, Reads};
-pub use run::{Found, Output, QueryError, Start, Stop};
+pub use run::{Output, QueryError, QueryResult, Start, Stop};

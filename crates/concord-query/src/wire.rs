@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use concord_core::{wire_as, wire_enums, wire_structs};
 
-use crate::query::{Explanation, Found, Output, QueryCursor, Reads, Stop};
+use crate::query::{Explanation, Output, QueryCursor, QueryResult, Reads, Stop};
 use crate::watch::{Filter, Position, WatchBatch, WatchEvent};
 use crate::{Cursor, IndexCursor};
 
@@ -20,7 +20,7 @@ wire_as! {
 }
 
 wire_structs! {
-    Found { revision, now, records, count, cursor, stopped, scanned }
+    QueryResult { revision, now, records, count, cursor, stopped, scanned }
     Explanation { reads, by_index, filters, is_in_order, records, is_more }
     WatchBatch { revision, events, position }
     WatchEvent { kind, key, revision, record, previous }

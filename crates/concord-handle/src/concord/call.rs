@@ -29,7 +29,7 @@ use concord_core::txn::extension::IndexRules;
 use concord_core::undo::Report;
 use concord_core::view::{HistoryRequest, IndexRequest, RemovedPage, RevisionsPage, ScanRequest, StoreSize};
 use concord_core::wire::Wire;
-use concord_query::query::{Explanation, Found, Output, QueryCursor};
+use concord_query::query::{Explanation, Output, QueryCursor, QueryResult};
 use concord_query::when::When;
 use concord_query::{Cursor, IndexCursor};
 
@@ -135,7 +135,7 @@ calls! { local:
         = local.settings(plan);
     8 Reads scan_by_form[plan](request: ScanRequest, cursor: Option<Cursor>) -> Page
         = later!(local.scan_by_form(plan, request, cursor));
-    9 Reads query[plan](steps: Vec<Step>, output: Output, at: Option<Revision>, cursor: Option<QueryCursor>) -> Found
+    9 Reads query[plan](steps: Vec<Step>, output: Output, at: Option<Revision>, cursor: Option<QueryCursor>) -> QueryResult
         = later!(local.query(plan, &steps, output, at, cursor));
     10 Reads explain[plan](steps: Vec<Step>) -> Answer<Explanation>
         = later!(local.explain(plan, &steps));

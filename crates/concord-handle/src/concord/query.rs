@@ -13,7 +13,7 @@ use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
 use concord_core::reply::Reply;
-use concord_query::query::{Explanation, Found, Output, Query as Asked, QueryCursor, Stop};
+use concord_query::query::{Explanation, Output, Query as Asked, QueryCursor, QueryResult, Stop};
 use futures::Stream;
 use futures::stream::{self, TryStreamExt as _};
 use serde::Serialize;
@@ -149,7 +149,7 @@ impl<'a> Query<'a> {
         Ok(steps)
     }
 
-    fn found(mut self, output: Output) -> Operation<'a, Result<Found, Error>> {
+    fn found(mut self, output: Output) -> Operation<'a, Result<QueryResult, Error>> {
         call::checked(self.take_steps(), |steps| {
             call::query(self.concord, self.plan, steps, output, self.revision, self.cursor)
         })
@@ -388,7 +388,7 @@ impl<'a> IntoFuture for Query<'a> {
     }
 }
 
-fn page(found: Found) -> QueryPage {
+fn page(found: QueryResult) -> QueryPage {
     QueryPage {
         records: found.records,
         cursor: found.cursor,
@@ -427,7 +427,7 @@ impl<'a> IntoFuture for CountQuery<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let count = |found: Found| Answer::new(found.count, found.revision, found.now);
+        let count = |found: QueryResult| Answer::new(found.count, found.revision, found.now);
         self.0
             .found(Output::Count)
             .and_then(move |found| Operation::ready(found.map(count)))

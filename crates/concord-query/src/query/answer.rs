@@ -7,7 +7,7 @@ use concord_core::view::{KeyFilter, ReadView, ViewError};
 
 use super::run::Run;
 use super::ways::{Order, Race, Way};
-use super::{Found, Output, Query, QueryError, Start};
+use super::{Output, Query, QueryError, QueryResult, Start};
 
 /// A query with everything that it depends on.
 #[derive(Clone, Copy)]
@@ -44,7 +44,7 @@ impl<'a> Asked<'a, '_> {
     }
 
     /// Returns one page.
-    pub(super) fn answer(self, is_over: &mut dyn FnMut() -> bool) -> Result<Found, QueryError> {
+    pub(super) fn answer(self, is_over: &mut dyn FnMut() -> bool) -> Result<QueryResult, QueryError> {
         let (ways, mut race) = self.ways()?;
         let short = self.shortest(&ways, &mut race, is_over);
         if let Some(way) = short.and_then(|place| ways.get(place))
@@ -73,7 +73,7 @@ impl<'a> Asked<'a, '_> {
     }
 
     /// Reads by one way. Returns `None` if that was for nothing: the way has to be read whole, and was not.
-    fn whole(self, way: &Way, is_over: &mut dyn FnMut() -> bool) -> Result<Option<Found>, QueryError> {
+    fn whole(self, way: &Way, is_over: &mut dyn FnMut() -> bool) -> Result<Option<QueryResult>, QueryError> {
         match self.read(way, None, is_over) {
             Ok(run) if run.is_of_use() => run.finish().map(Some),
             Ok(_) | Err(QueryError::View(ViewError::TooManyChanges { .. })) => Ok(None),

@@ -62,7 +62,7 @@ impl Stop {
 
 /// One page of results.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct QueryResult {
     /// The revision of the results, which is the same on every page.
     pub revision: Revision,
     /// The time at which TTLs were evaluated, by the replicated clock.
@@ -119,7 +119,7 @@ impl Query {
         output: Output,
         start: &Start,
         is_over: impl FnMut() -> bool,
-    ) -> Result<Found, QueryError> {
+    ) -> Result<QueryResult, QueryError> {
         self.run_shown(view, None, output, start, is_over)
     }
 
@@ -136,7 +136,7 @@ impl Query {
         output: Output,
         start: &Start,
         mut is_over: impl FnMut() -> bool,
-    ) -> Result<Found, QueryError> {
+    ) -> Result<QueryResult, QueryError> {
         self.check()?;
         if output == Output::Count && self.order != OrderBy::Key {
             // A count has no order. By key, it can stop anywhere and continue.
@@ -658,7 +658,7 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
         self.records.push(shown);
     }
 
-    pub(super) fn finish(self) -> Result<Found, QueryError> {
+    pub(super) fn finish(self) -> Result<QueryResult, QueryError> {
         if let Some(damage) = self.damage {
             return Err(damage);
         }
@@ -681,7 +681,7 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
             });
         }
         let shown = u64::try_from(self.records.len()).unwrap_or(u64::MAX);
-        Ok(Found {
+        Ok(QueryResult {
             revision: self.revision,
             now: self.now,
             count: if self.output == Output::Count {

@@ -109,7 +109,7 @@ fn text(value: &str) -> Document {
     Document::String(value.to_owned())
 }
 
-fn keys(found: &Found) -> Vec<String> {
+fn keys(found: &QueryResult) -> Vec<String> {
     found
         .records
         .iter()

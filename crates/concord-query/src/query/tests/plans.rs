@@ -22,7 +22,7 @@ fn mixed() -> Log {
     log
 }
 
-fn by_index(log: &Log, predicate: &str) -> Found {
+fn by_index(log: &Log, predicate: &str) -> QueryResult {
     let query = built(|query| query.filter(predicate));
     let view = log.store.view();
     let explained = query.explain(&view).unwrap();

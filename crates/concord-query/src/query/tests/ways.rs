@@ -31,7 +31,7 @@ fn store() -> Log {
     log
 }
 
-fn first(view: &ReadView, query: &Query, output: Output) -> Found {
+fn first(view: &ReadView, query: &Query, output: Output) -> QueryResult {
     query.run(view, output, &Start::Now, || false).unwrap()
 }
 

@@ -5,7 +5,7 @@ use concord_core::ids::Revision;
 use concord_core::options::ReadPlan;
 use concord_node::room;
 use concord_node::service::AuthorizedView;
-use concord_query::query::{Explanation, Found, Output, QueryCursor, QueryError, Start, Stop};
+use concord_query::query::{Explanation, Output, QueryCursor, QueryError, QueryResult, Start, Stop};
 use tokio::time::Instant;
 
 use super::Local;
@@ -22,7 +22,7 @@ impl Local {
         output: Output,
         revision: Option<Revision>,
         cursor: Option<QueryCursor>,
-    ) -> Result<Found, Error> {
+    ) -> Result<QueryResult, Error> {
         let start = match (cursor, revision) {
             (Some(_), Some(_)) => {
                 return Err(Error::invalid_request(
@@ -133,7 +133,7 @@ fn refusal(error: QueryError) -> Error {
 }
 
 /// Encrypts the cursor for a caller that may not read all keys, so that it reveals none of them.
-fn sealed(found: Result<Found, QueryError>, seen: &AuthorizedView) -> Result<Found, QueryError> {
+fn sealed(found: Result<QueryResult, QueryError>, seen: &AuthorizedView) -> Result<QueryResult, QueryError> {
     let Some(seal) = seen.seal() else { return found };
     match found {
         Ok(mut found) => {
