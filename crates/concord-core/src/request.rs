@@ -1,11 +1,10 @@
 //! A command in its envelope: everything that the log keeps of one request.
 //!
 //! ```text
-//!   trace context │ guard │ idempotency key or write id │ scope │ extension │ keeps the lifetime │ command
+//!   trace context │ guard │ idempotency key or write id │ scope │ keeps the lifetime │ command
 //! ```
 //!
-//! Every part but the command is optional. [`Command::Guarded`] and [`Command::Idempotent`] are another way to write
-//! two of the parts, with the same bytes. `From<Command>` converts them.
+//! Every part but the command is optional.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -18,7 +17,6 @@ use crate::policy::Guard;
 use crate::reply::{InvalidRequestReason, Rejection};
 use crate::settings::Scope;
 use crate::trace::TraceContext;
-use crate::txn::extension::Extension;
 
 /// A command with the parts that say for whom and how often it applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,15 +24,13 @@ use crate::txn::extension::Extension;
 pub struct Request {
     /// The trace that the request belongs to. It does not affect the result.
     pub trace: Option<TraceContext>,
-    /// The principal, and the policy by which the request was authorized. Only a node sets it.
+    /// The principal, and the policy by which the request was authorized. Only a node sets it. If that policy no longer
+    /// holds, nothing changes, and no idempotency key is used up.
     pub guard: Option<Guard>,
     /// What lets the store recognize a retry.
     pub idempotency: Option<Idempotency>,
     /// The settings to which a [`Command::Configure`] is limited, from machine version 10.
     pub(crate) scope: Option<Box<Scope>>,
-    /// The lookups, counts and adds of a transaction, from machine version 6.
-    #[doc(hidden)]
-    pub extension: Option<Box<Extension>>,
     /// Whether the key keeps its deadline or lease. Only for a put with [`Lifetime::Forever`], from machine version 4.
     /// From machine version 5, also for a transaction: it then applies to each such put.
     pub keeps_lifetime: bool,
@@ -50,7 +46,9 @@ pub struct Request {
 /// What lets the store recognize a retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Idempotency {
-    /// A key that the caller chose. After the store has forgotten the key, a retry applies again.
+    /// A key that the caller chose. While the store remembers it, a retry gets the first reply, even if that was a
+    /// rejection, and a different request under the same key is a conflict. After that, a retry applies again. A request
+    /// that cannot be decoded does not use up the key.
     Key(IdempotencyKey),
     /// An id that a remote handle chose. A retry never applies again. From machine version 4.
     Id(WriteId),
@@ -70,24 +68,12 @@ pub struct WriteId {
 
 impl From<Command> for Request {
     #[inline]
-    fn from(mut command: Command) -> Self {
-        let (mut outer, mut idempotency) = (None, None);
-        if let Command::Guarded {
-            guard,
-            command: inner,
-        } = command
-        {
-            (outer, command) = (Some(guard), *inner);
-        }
-        if let Command::Idempotent { key, command: inner } = command {
-            (idempotency, command) = (Some(Idempotency::Key(key)), *inner);
-        }
+    fn from(command: Command) -> Self {
         Self {
             trace: None,
-            guard: outer,
-            idempotency,
+            guard: None,
+            idempotency: None,
             scope: None,
-            extension: None,
             keeps_lifetime: false,
             is_wide: false,
             command,
@@ -120,12 +106,8 @@ impl Request {
     /// The rejection that apply would return under this limit on values.
     pub fn check(&self, value_bytes_max: u64) -> Result<(), Rejection> {
         let command = &self.command;
-        if matches!(command, Command::Guarded { .. } | Command::Idempotent { .. })
-            || self.idempotency.is_some()
-                && command.facts().is_internal
-                && !matches!(command, Command::Undo(_))
+        if self.idempotency.is_some() && command.facts().is_internal && !matches!(command, Command::Undo(_))
             || self.scope.is_some() && !matches!(command, Command::Configure(_))
-            || self.extension.is_some() && !matches!(command, Command::Txn(_))
             || self.keeps_lifetime && !can_keep_lifetime(command)
         {
             let reason = InvalidRequestReason::Malformed;

@@ -51,7 +51,7 @@ use crate::index::Index;
 use crate::machine::{Machine, Meta};
 use crate::mutants::mutant;
 use crate::policy::{Caller, Guard};
-use crate::reply::{InvalidRequestReason, Rejection, Reply};
+use crate::reply::{Rejection, Reply};
 use crate::request::{Idempotency, Request};
 use crate::state::State;
 use crate::trace::TraceContext;
@@ -306,17 +306,13 @@ impl Store {
             Command::DeleteMany { keys } => self.delete_many(&keys),
             Command::TouchMany { items } => self.touch_many(&items),
             Command::DeleteWhere { filter, limit } => self.delete_where(&filter, limit),
-            Command::Txn(txn) => self.txn(&txn, request.extension.as_deref(), keeps_lifetime),
+            Command::Txn(txn) => self.txn(&txn, keeps_lifetime),
             Command::LeaseGrant { lease, ttl } => self.lease_grant(lease, ttl),
             Command::LeaseKeepAlive { lease } => self.lease_keep_alive(lease),
             Command::LeaseRevoke { lease } => self.lease_revoke(lease),
             Command::EditPolicy(change) => self.edit_policy(&change),
             Command::Restore { restore, step } => self.restore_within_memory(restore, step),
             Command::Undo(undo) => self.undo(&undo),
-            // Decoding rejects requests that nest one of these in another.
-            Command::Idempotent { .. } | Command::Guarded { .. } => Err(Rejection::InvalidRequest {
-                reason: InvalidRequestReason::Malformed,
-            }),
         }
     }
 

@@ -33,6 +33,7 @@ use crate::key::{InvalidKey, Key, check_length, longest_key};
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
 use crate::settings::{Compaction, Settings};
 use crate::txn::Operation;
+use crate::txn::extension::Extension;
 use crate::value::{InvalidValue, StoredRef, StoredValue, ValueFormat, check_packed, check_value};
 use crate::version::MachineVersion;
 
@@ -210,8 +211,6 @@ impl Command {
         let of_item = |item: &PutItem| BESIDE / 4 + item.key.as_bytes().len() + item.value.bytes().len();
         if let Self::Put { key, value, .. } = self {
             BESIDE + key.as_bytes().len() + value.bytes().len()
-        } else if let Self::Guarded { command, .. } | Self::Idempotent { command, .. } = self {
-            BESIDE + command.bytes_expected()
         } else if let Self::PutMany { items } = self {
             BESIDE + items.iter().map(of_item).sum::<usize>()
         } else if let Self::Txn(txn) = self {
@@ -231,6 +230,13 @@ impl Command {
 
     /// Appends the command in its log form.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if let Some(extension) = self.extension() {
+            extension.encode(out);
+        }
+        self.encode_without_extension(out);
+    }
+
+    fn encode_without_extension(&self, out: &mut Vec<u8>) {
         let start = out.len();
         self.encode_as_first_version(out);
         if self.needs_fourth()
@@ -325,10 +331,6 @@ impl Command {
                 out.extend_from_slice(&[VERSION, TXN]);
                 txn.encode(out);
             }
-            Self::Idempotent { key, command } => {
-                request::encode_key(key, out);
-                command.encode(out);
-            }
             Self::DeleteWhere { filter, limit } => delete_where(filter, *limit, out),
             Self::LeaseGrant { lease, ttl } => numbers(LEASE_GRANT, &[lease.get(), ttl.get()], out),
             Self::LeaseKeepAlive { lease } => numbers(LEASE_KEEP_ALIVE, &[lease.get()], out),
@@ -336,15 +338,11 @@ impl Command {
             Self::EditPolicy(change) => policy::encode_edit(change, out),
             Self::Restore { restore, step } => restore::encode(*restore, step, out),
             Self::Undo(command) => undo::encode(command, out),
-            Self::Guarded { guard, command } => {
-                policy::encode_guard(guard, out);
-                command.encode(out);
-            }
         }
     }
 
     /// Decodes a command and checks its key and value. The value is a slice of `bytes` and keeps them in
-    /// memory.
+    /// memory. For a command in its envelope, see [`Request::decode`](crate::request::Request::decode).
     ///
     /// # Errors
     ///
@@ -359,9 +357,24 @@ impl Command {
     ///
     /// Like [`Command::decode`].
     pub(crate) fn decode_at(bytes: &Bytes, machine: MachineVersion) -> Result<Self, CommandError> {
-        Self::decode_within(bytes, machine, usize::MAX)
+        let Some((extension, rest)) = Extension::take_off(bytes, bytes, machine)? else {
+            return Self::decode_within(bytes, machine, usize::MAX);
+        };
+        let mut command = Self::decode_within(&bytes.slice_ref(rest), machine, usize::MAX)?;
+        command.set_extension(extension, &Reader::new(bytes))?;
+        Ok(command)
     }
 
+    /// Gives a transaction the extension that has preceded it.
+    fn set_extension(&mut self, extension: Box<Extension>, reader: &Reader<'_>) -> Result<(), DecodeError> {
+        let Self::Txn(txn) = self else {
+            return Err(reader.error("only a transaction has an extension"));
+        };
+        txn.extension = Some(extension);
+        Ok(())
+    }
+
+    /// Decodes the bytes after all heads.
     #[inline]
     fn decode_within(
         bytes: &Bytes,
@@ -446,9 +459,8 @@ impl Command {
                 limit: reader.optional()?,
                 filter: Filter::decode(reader, bytes)?,
             },
-            IDEMPOTENT => idempotent(reader, bytes, machine)?,
             EDIT_POLICY => policy::decode_edit(reader, bytes, version)?,
-            GUARDED => policy::decode_guarded(bytes, reader, machine)?,
+            IDEMPOTENT | GUARDED => request::reject_misplaced_head(reader, bytes, machine)?,
             RESTORE_BEGIN..=RESTORE_ABORT => restore::decode(code, reader, bytes)?,
             UNDO => undo::decode(reader, bytes)?,
             // D-RAFT-5: an unknown request is rejected, never treated as a success.
@@ -603,22 +615,6 @@ fn decode_stored(flags: u8, bytes: Bytes, reader: &Reader<'_>) -> Result<StoredV
     let checked = check_stored(flags, &bytes, reader)?;
     let (format, is_packed) = (checked.format(), checked.is_packed());
     Ok(StoredValue::trusted(format, is_packed, bytes))
-}
-
-/// Decodes a request with an idempotency key. The rest of the bytes is the inner request.
-fn idempotent(
-    reader: &mut Reader<'_>,
-    whole: &Bytes,
-    machine: MachineVersion,
-) -> Result<Command, CommandError> {
-    let key = request::decode_key(reader, whole)?;
-    let request = whole.slice_ref(request::named(reader)?);
-    let command = Box::new(Command::decode_within(
-        &request,
-        machine,
-        reader.expression_bytes_left(),
-    )?);
-    Ok(Command::Idempotent { key, command })
 }
 
 impl<'a> Put<'a> {

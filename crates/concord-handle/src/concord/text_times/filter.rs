@@ -10,7 +10,7 @@ use concord_core::index::Extractor;
 use concord_core::key::Key;
 use concord_core::options::ReadPlan;
 use concord_core::txn::Keys;
-use concord_query::query::{Found, Output};
+use concord_query::query::{Output, QueryResult};
 use concord_query::watch::Selector;
 
 use super::{Declared, Subject, cannot_tell, probe_once, refusal};
@@ -233,7 +233,7 @@ fn steps(keys: &[Step], condition: Expr) -> Option<Vec<Step>> {
     Some(steps)
 }
 
-fn first(concord: &Concord, plan: ReadPlan, steps: Vec<Step>) -> Operation<'_, Result<Found, Error>> {
+fn first(concord: &Concord, plan: ReadPlan, steps: Vec<Step>) -> Operation<'_, Result<QueryResult, Error>> {
     call::query(concord, plan, steps, Output::Keys, None, None)
 }
 
