@@ -36,8 +36,8 @@ use concord_kv::telemetry::{Event, EventHook};
 
 pub use concord_kv::config::{
     AuditConfig, AuditFailure, AuditKeyMode, AuditSync, AuthMode, BackupConfig, CompressionConfig,
-    ConfigError, ConfigErrorKind, EtcdConfig, GossipSettings, HttpConfig, LogConfig, PeerConfig, Place,
-    Profile, RootToken, S3Config, S3Credentials, Secret, SnapshotConfig, SpanSink, Start, TimingConfig,
+    ConfigError, ConfigErrorKind, EtcdConfig, GossipSettings, HttpConfig, LogConfig, PeerConfig, Profile,
+    RootToken, S3Config, S3Credentials, Secret, SettingSource, SnapshotConfig, SpanSink, Start, TimingConfig,
     TraceExporter, TracesConfig,
 };
 pub use concord_kv::interface::load::{LogFormat, LoggingConfig};

@@ -1,7 +1,7 @@
 //! Reads the configuration of an embedded node with the table of settings that the program `concord` uses.
 
 use concord_input::variable::PREFIX;
-use concord_node::config::{Config, ConfigError, Place};
+use concord_node::config::{Config, ConfigError, SettingSource};
 use concord_node::load::{self, Layers, variable_of};
 
 use super::SetupError;
@@ -44,7 +44,11 @@ pub(super) fn config(variables: &mut Variables) -> Result<Config, SetupError> {
 /// Returns the error with the variable in place of each setting, because the user knows only the variables.
 fn by_variables(error: ConfigError) -> SetupError {
     let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
-    let text = format!("{}{}", error.placed(|_| Place::Code), cause.unwrap_or_default());
+    let text = format!(
+        "{}{}",
+        error.placed(|_| SettingSource::Code),
+        cause.unwrap_or_default()
+    );
     SetupError::Variable(load::all().fold(text, |text, setting| {
         text.replace(&format!("`{}`", setting.key), &variable_of(setting.key))
     }))

@@ -51,7 +51,7 @@ use self::interface::Interface;
 use self::sizes::SizeOrigins;
 pub(crate) use self::tls::peer_tls;
 pub use self::tls::{TlsNames, open_tls};
-pub use crate::configuration::settings::error::{ConfigError, ConfigErrorKind, Place};
+pub use crate::configuration::settings::error::{ConfigError, ConfigErrorKind, SettingSource};
 pub use crate::configuration::settings::s3::{BUILD_S3, S3Config, S3Credentials};
 pub(crate) use crate::configuration::settings::standing::Standing;
 pub(crate) use crate::configuration::settings::temporary::Temporary;

@@ -5,7 +5,7 @@ use concord_kv::interface::{certificate_warnings, check_root_token};
 use tracing_subscriber::EnvFilter;
 
 use crate::{Config, Loaded, Loader, Overrides};
-use concord_kv::config::{ConfigError, Place};
+use concord_kv::config::{ConfigError, SettingSource};
 
 /// `concord config ...`
 pub(super) fn run(command: &ConfigCommand) -> Result<(), CliError> {
@@ -44,7 +44,7 @@ fn check(args: &ConfigArgs) -> Result<Loaded, CliError> {
         check_root_token(&loaded.config.clone().into()).err(),
         shared_address(&loaded.config),
     ];
-    let place_of = |key: &str| loaded.place(key).cloned().unwrap_or(Place::Code);
+    let place_of = |key: &str| loaded.source(key).cloned().unwrap_or(SettingSource::Code);
     let wrong: Vec<ConfigError> = wrong
         .into_iter()
         .flatten()

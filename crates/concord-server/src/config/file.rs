@@ -7,13 +7,13 @@ use concord_input::value::hidden_in;
 use concord_kv::interface::load::{self, Raw};
 use toml::de::{DeTable, DeValue};
 
-use super::{ConfigError, Place};
+use super::{ConfigError, SettingSource};
 
 /// One setting in a file.
 pub(super) struct Line {
     pub(super) key: String,
     pub(super) raw: Raw,
-    pub(super) place: Place,
+    pub(super) place: SettingSource,
 }
 
 /// Reads the file at `path`. Returns its settings in the order of their names.
@@ -61,7 +61,7 @@ fn flatten(path: &Path, text: &str, prefix: &str, table: &DeTable<'_>, lines: &m
                 continue;
             }
         }
-        let place = Place::File {
+        let place = SettingSource::File {
             path: path.to_owned(),
             line: line_at(text, name.span().start),
         };

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use concord_kv::interface::load::{self, Layers, Raw, Sources};
 use concord_kv::interface::{certificate_warnings, check_root_token};
 
-use super::{Config, ConfigError, Place, RootToken, file};
+use super::{Config, ConfigError, RootToken, SettingSource, file};
 
 /// Settings from flags, which override all other sources.
 #[derive(Clone, Debug, Default)]
@@ -139,7 +139,7 @@ impl Loader {
     fn layers(self) -> (Layers, Vec<ConfigError>) {
         let (mut layers, mut errors) = (Layers::default(), Vec::new());
         for (name, key, raw) in self.defaults.0 {
-            errors.extend(layers.set(&key, raw, Place::Flag(name)).err());
+            errors.extend(layers.set(&key, raw, SettingSource::Flag(name)).err());
         }
         let lines = self.file.as_deref().map(file::read).transpose();
         match lines {
@@ -154,7 +154,7 @@ impl Loader {
             errors.extend(layers.set_variable(&name, &value).err());
         }
         for (flag, key, raw) in self.overrides.0 {
-            errors.extend(layers.set(&key, raw, Place::Flag(flag)).err());
+            errors.extend(layers.set(&key, raw, SettingSource::Flag(flag)).err());
         }
         (layers, errors)
     }
@@ -187,7 +187,7 @@ fn finish(layers: &Layers, skips_certificates: bool, is_etcd: bool) -> Result<Lo
 
 impl Loaded {
     /// Returns the source of a setting, if it was set.
-    pub fn place(&self, key: &str) -> Option<&Place> {
+    pub fn source(&self, key: &str) -> Option<&SettingSource> {
         self.sources.get(key)
     }
 

@@ -62,7 +62,7 @@ fn a_flag_replaces_how_the_file_finds_the_cluster() {
     let loaded = load_with(file, &[], flags.clone()).unwrap();
     let start = loaded.config.peers.as_ref().unwrap().start.clone();
     assert_eq!(start, Start::Join("127.0.0.1:2".to_owned()));
-    assert_eq!(loaded.place("peers.seeds"), None);
+    assert_eq!(loaded.source("peers.seeds"), None);
     // A way that is turned off replaces nothing: the node would form a cluster of its own.
     let off = [
         ("CONCORD_PEERS_WAIT", "false"),
@@ -91,16 +91,16 @@ fn later_layers_win() {
     assert_eq!(loaded.config.node_id.unwrap().get(), 2);
     assert_eq!(loaded.config.http.as_ref().unwrap().listen, "127.0.0.1:3");
     assert_eq!(
-        loaded.place("http.listen"),
-        Some(&Place::Flag("--http".to_owned()))
+        loaded.source("http.listen"),
+        Some(&SettingSource::Flag("--http".to_owned()))
     );
     assert_eq!(
-        loaded.place("node_id"),
-        Some(&Place::Environment("CONCORD_NODE_ID".to_owned()))
+        loaded.source("node_id"),
+        Some(&SettingSource::Environment("CONCORD_NODE_ID".to_owned()))
     );
     assert!(matches!(
-        loaded.place("data_dir"),
-        Some(Place::File { line: 1, .. })
+        loaded.source("data_dir"),
+        Some(SettingSource::File { line: 1, .. })
     ));
 }
 
@@ -647,6 +647,6 @@ fn an_empty_variable_is_not_set() {
     let empty = ["CONCORD_PEERS_JOIN", "CONCORD_NODE_ID", "CONCORD_ROOT_TOKEN"];
     let variables = empty.map(|name| (name.to_owned(), String::new()));
     let loaded = Loader::new().environment(variables).load().unwrap();
-    assert_eq!(loaded.place("node_id"), None);
+    assert_eq!(loaded.source("node_id"), None);
     assert_eq!(loaded.config.node_id, None);
 }

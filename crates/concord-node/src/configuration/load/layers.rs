@@ -9,25 +9,25 @@ use super::environment::{self, Variable, variable_of};
 use super::raw::Raw;
 use super::values::Values;
 use super::{log_filter, named_files, peers, sections, table, written};
-use crate::configuration::config::{ConfigError, Place, Secret};
+use crate::configuration::config::{ConfigError, Secret, SettingSource};
 
 /// The source of each setting that was set.
 #[derive(Clone, Debug, Default)]
-pub struct Sources(BTreeMap<&'static str, Place>);
+pub struct Sources(BTreeMap<&'static str, SettingSource>);
 
 impl Sources {
     /// Returns the source of a setting, if it was set.
-    pub fn get(&self, key: &str) -> Option<&Place> {
+    pub fn get(&self, key: &str) -> Option<&SettingSource> {
         self.0.get(key)
     }
 
     /// Returns the source of a value. The content of a file has the source of the setting that names the file.
-    pub fn of_value(&self, key: &str) -> Place {
+    pub fn of_value(&self, key: &str) -> SettingSource {
         if key == "root_token" {
-            return Place::Environment(environment::ROOT_TOKEN.to_owned());
+            return SettingSource::Environment(environment::ROOT_TOKEN.to_owned());
         }
         let place = self.get(key).or_else(|| self.get(&format!("{key}_file")));
-        place.cloned().unwrap_or(Place::Code)
+        place.cloned().unwrap_or(SettingSource::Code)
     }
 
     /// Returns whether there is a configuration file, or an explicit setting for audit, authentication or backups.
@@ -39,7 +39,7 @@ impl Sources {
         };
         self.0
             .iter()
-            .any(|(key, source)| is_safeguard(key) || matches!(source, Place::File { .. }))
+            .any(|(key, source)| is_safeguard(key) || matches!(source, SettingSource::File { .. }))
     }
 }
 
@@ -67,14 +67,14 @@ impl Layers {
     /// # Errors
     ///
     /// If the setting is unknown or the value is invalid. The earlier value then stays.
-    pub fn set(&mut self, key: &str, raw: Raw, place: Place) -> Result<(), ConfigError> {
+    pub fn set(&mut self, key: &str, raw: Raw, place: SettingSource) -> Result<(), ConfigError> {
         let Some(setting) = table::find(key) else {
             return Err(unknown(place, key, str::to_owned));
         };
         let invalid = |reason| ConfigError::invalid(key, reason).placed(|_| place.clone());
         let (raw, warning) = written::meant(key, raw, &place).map_err(invalid)?;
         // An empty variable counts as not set, because Compose passes `${NAME:-}` in this way.
-        if matches!(place, Place::Environment(_)) && raw == Raw::Text(String::new()) {
+        if matches!(place, SettingSource::Environment(_)) && raw == Raw::Text(String::new()) {
             return Ok(());
         }
         (setting.check)(&raw).map_err(invalid)?;
@@ -98,7 +98,7 @@ impl Layers {
         // The first name of a file with variables may have its byte order mark.
         let name = clean(name, Origin::Other);
         let (place, cleaned) = (
-            Place::Environment(name.to_owned()),
+            SettingSource::Environment(name.to_owned()),
             clean(value, Origin::Variable),
         );
         match environment::classify(name, value) {
@@ -113,7 +113,7 @@ impl Layers {
 
     /// Removes the settings of [`peers::STARTS`] that come from another source, because a later source has priority:
     /// `--join` replaces the `peers.seeds` of the file.
-    fn replace_starts(&mut self, place: &Place) {
+    fn replace_starts(&mut self, place: &SettingSource) {
         for key in peers::STARTS {
             if self.sources.get(key).map(std::mem::discriminant) != Some(std::mem::discriminant(place)) {
                 self.sources.0.remove(key);
@@ -218,7 +218,7 @@ impl Layers {
     }
 }
 
-fn unknown(place: Place, key: &str, name_of: fn(&str) -> String) -> ConfigError {
+fn unknown(place: SettingSource, key: &str, name_of: fn(&str) -> String) -> ConfigError {
     let suggestion = table::all()
         .map(|setting| name_of(setting.key))
         .map(|name| (distance(&name, key), name))

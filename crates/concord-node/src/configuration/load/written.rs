@@ -4,7 +4,7 @@ use concord_input::value::{Origin, clean};
 use concord_input::{path, secret};
 
 use super::raw::Raw;
-use crate::configuration::config::Place;
+use crate::configuration::config::SettingSource;
 
 /// Returns whether a setting names a file, by the end of its name.
 pub(super) fn is_file(key: &str) -> bool {
@@ -13,10 +13,10 @@ pub(super) fn is_file(key: &str) -> bool {
 }
 
 /// Returns the value that is meant, and a warning that continues the name of the setting.
-pub(super) fn meant(key: &str, raw: Raw, place: &Place) -> Result<(Raw, Option<String>), String> {
+pub(super) fn meant(key: &str, raw: Raw, place: &SettingSource) -> Result<(Raw, Option<String>), String> {
     let origin = match place {
-        Place::Environment(_) => Origin::Variable,
-        Place::File { .. } | Place::Flag(_) | Place::Code => Origin::Other,
+        SettingSource::Environment(_) => Origin::Variable,
+        SettingSource::File { .. } | SettingSource::Flag(_) | SettingSource::Code => Origin::Other,
     };
     let cleaned = |text: &String| clean(text, origin).to_owned();
     Ok(match raw {

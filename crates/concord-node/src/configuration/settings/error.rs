@@ -9,7 +9,7 @@ use concord_core::ids::NodeId;
 /// The source of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Place {
+pub enum SettingSource {
     /// A line of a configuration file.
     File {
         /// The file.
@@ -25,7 +25,7 @@ pub enum Place {
     Code,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { path, line } => write!(f, "{}:{line}", path.display()),
@@ -63,7 +63,7 @@ pub enum ConfigError {
     #[error("{}there is no setting `{key}`{}", before(place), hint(suggestion.as_deref()))]
     UnknownKey {
         /// The source of the setting.
-        place: Place,
+        place: SettingSource,
         /// The name of the setting, with dots.
         key: String,
         /// A valid setting with a similar name, if there is one.
@@ -73,7 +73,7 @@ pub enum ConfigError {
     #[error("{}`{key}` {reason}", before(place))]
     Invalid {
         /// The source of the setting.
-        place: Place,
+        place: SettingSource,
         /// The name of the setting, with dots.
         key: String,
         /// Why the value is invalid.
@@ -83,7 +83,7 @@ pub enum ConfigError {
     #[error("{}`{key}` {reason} `{other}`{}", before(place), behind(place, other_place))]
     Contradiction {
         /// The source of the first setting.
-        place: Box<Place>,
+        place: Box<SettingSource>,
         /// The name of the first setting.
         key: String,
         /// The contradiction, as text that stands between the two names.
@@ -91,7 +91,7 @@ pub enum ConfigError {
         /// The name of the second setting.
         other: String,
         /// The source of the second setting.
-        other_place: Box<Place>,
+        other_place: Box<SettingSource>,
     },
     /// A required setting is missing.
     #[error("`{key}` must be set: {reason}")]
@@ -137,7 +137,7 @@ impl ConfigError {
     /// Returns an error for an invalid value. `reason` follows the name of the setting in the message.
     pub fn invalid(key: &str, reason: impl Into<String>) -> Self {
         Self::Invalid {
-            place: Place::Code,
+            place: SettingSource::Code,
             key: key.to_owned(),
             reason: reason.into(),
         }
@@ -147,11 +147,11 @@ impl ConfigError {
     /// message.
     pub fn contradiction(key: &str, reason: &str, other: &str) -> Self {
         Self::Contradiction {
-            place: Box::new(Place::Code),
+            place: Box::new(SettingSource::Code),
             key: key.to_owned(),
             reason: reason.to_owned(),
             other: other.to_owned(),
-            other_place: Box::new(Place::Code),
+            other_place: Box::new(SettingSource::Code),
         }
     }
 
@@ -173,7 +173,7 @@ impl ConfigError {
     }
 
     /// Adds the sources of the settings that the error names.
-    pub fn placed(mut self, place_of: impl Fn(&str) -> Place) -> Self {
+    pub fn placed(mut self, place_of: impl Fn(&str) -> SettingSource) -> Self {
         match &mut self {
             Self::Invalid { place, key, .. } => *place = place_of(key),
             Self::Contradiction {
@@ -195,18 +195,20 @@ impl ConfigError {
     }
 }
 
-/// Returns the source as a prefix. `Place::Code` gives none, because a program knows its own settings.
-fn before(place: &Place) -> String {
+/// Returns the source as a prefix. `SettingSource::Code` gives none, because a program knows its own settings.
+fn before(place: &SettingSource) -> String {
     match place {
-        Place::Code => String::new(),
-        Place::File { .. } | Place::Environment(_) | Place::Flag(_) => format!("{place}: "),
+        SettingSource::Code => String::new(),
+        SettingSource::File { .. } | SettingSource::Environment(_) | SettingSource::Flag(_) => {
+            format!("{place}: ")
+        }
     }
 }
 
 /// Returns the source of the second setting. If only the first one has a source, the second is reported as `default`.
-fn behind(place: &Place, other: &Place) -> String {
+fn behind(place: &SettingSource, other: &SettingSource) -> String {
     match (place, other) {
-        (Place::Code, Place::Code) => String::new(),
+        (SettingSource::Code, SettingSource::Code) => String::new(),
         _ => format!(" ({other})"),
     }
 }
@@ -225,7 +227,7 @@ mod tests {
     fn a_setting_that_a_program_has_made_has_no_place() {
         let short = ConfigError::invalid("peers.secret", "must be 16 bytes or more");
         assert_eq!(short.to_string(), "`peers.secret` must be 16 bytes or more");
-        let placed = short.placed(|_| Place::Flag("--secret".to_owned()));
+        let placed = short.placed(|_| SettingSource::Flag("--secret".to_owned()));
         assert_eq!(
             placed.to_string(),
             "--secret: `peers.secret` must be 16 bytes or more"
@@ -233,8 +235,8 @@ mod tests {
         let small = || ConfigError::contradiction("a", "must be at least", "b");
         assert_eq!(small().to_string(), "`a` must be at least `b`");
         let placed = small().placed(|key| match key {
-            "a" => Place::Environment("CONCORD_A".to_owned()),
-            _ => Place::Code,
+            "a" => SettingSource::Environment("CONCORD_A".to_owned()),
+            _ => SettingSource::Code,
         });
         assert_eq!(
             placed.to_string(),

@@ -10,7 +10,7 @@ use concord_cli::CliError;
 use tokio::sync::Mutex;
 
 use crate::{Concord, Config, Loaded};
-use concord_kv::config::Place;
+use concord_kv::config::SettingSource;
 
 /// Loads the configuration again, from the sources of the start.
 pub(in crate::commands) type Load = Box<dyn Fn() -> Result<Loaded, CliError> + Send + Sync>;
@@ -85,7 +85,7 @@ impl Settings {
             tracing::warn!(settings = changed.join(", "), "these changes need a restart");
         }
         // A flag or a variable overrides the file, and cannot change.
-        let filter_from = loaded.place("logging.filter").unwrap_or(&Place::Code);
+        let filter_from = loaded.source("logging.filter").unwrap_or(&SettingSource::Code);
         let second_secret = in_use
             .peers
             .as_ref()
