@@ -1,7 +1,7 @@
 //! Lets the environment decide between an embedded node, a member of a cluster and remote servers.
 //!
 //! The variables have the names and the rules of the program `concord`. Not here: the table of settings
-//! (`concord-node`), and files of settings (`concord-server`).
+//! (`concord-node`), and files of settings (`concord-cli`).
 
 #[cfg(feature = "embedded")]
 mod node;

@@ -4,7 +4,7 @@
 //!   file, variables, flags ─▶ Layers: the last value of each setting ─▶ sections that exist ─▶ their fields ─▶ Values
 //! ```
 //!
-//! `table` has one row for each setting. Not here: TOML and flags (`concord-server`), and the rules for a valid
+//! `table` has one row for each setting. Not here: TOML and flags (`concord-cli`), and the rules for a valid
 //! configuration (`config`).
 
 mod log_filter;

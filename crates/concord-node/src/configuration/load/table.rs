@@ -9,7 +9,7 @@
 //! field is shown. A row without a field is read by `sections`, because it decides together with other settings.
 //!
 //! The description is Markdown, and names no default: the manual has a column for that. If `Values::with_default_of`
-//! does not have the default, describe it in `config/reference/defaults.rs` of `concord-server`.
+//! does not have the default, describe it in `config/reference/defaults.rs` of `concord-cli`.
 
 use super::raw::Raw;
 use super::values::Values;

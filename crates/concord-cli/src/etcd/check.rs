@@ -5,7 +5,9 @@ mod source;
 
 use std::path::Path;
 
-use concord_cli::{CliError, Out, Output};
+use crate::args::Output;
+use crate::error::CliError;
+use crate::output::Out;
 use concord_core::memory::{MemoryPlan, node_memory_bytes};
 use concord_etcd::adopt::{self, Source, Survey};
 use concord_kv::interface::store_capacity;

@@ -7,14 +7,14 @@ use concord_net::tls::TlsSettings;
 
 use super::Translation;
 use super::listeners::peer_listeners;
-use crate::commands::etcd::given::{Given, Value};
-use crate::commands::etcd::values::{Url, duration, millis, number, urls};
+use crate::etcd::given::{Given, Value};
+use crate::etcd::values::{Url, duration, millis, number, urls};
 
 /// The flags and settings for the TLS of clients or of peers.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::commands::etcd) struct Port {
+pub(in crate::etcd) struct Port {
     /// `client` or `peer`.
-    pub(in crate::commands::etcd) name: &'static str,
+    pub(in crate::etcd) name: &'static str,
     /// The prefix of the flags that both ports have.
     prefix: &'static str,
     /// The prefix of the settings.
@@ -23,7 +23,7 @@ pub(in crate::commands::etcd) struct Port {
     restrictions: &'static [(&'static str, &'static str)],
 }
 
-pub(in crate::commands::etcd) const CLIENTS: Port = Port {
+pub(in crate::etcd) const CLIENTS: Port = Port {
     name: "client",
     prefix: "",
     section: "http.tls",
@@ -37,7 +37,7 @@ pub(in crate::commands::etcd) const CLIENTS: Port = Port {
     ],
 };
 
-pub(in crate::commands::etcd) const PEERS: Port = Port {
+pub(in crate::etcd) const PEERS: Port = Port {
     name: "peer",
     prefix: "peer-",
     section: "peers.tls",
@@ -56,7 +56,7 @@ impl Port {
     }
 
     /// Returns the URLs at which the port uses TLS. The translation of the listeners reports wrong URLs.
-    pub(in crate::commands::etcd) fn secure_urls(&self, given: &Given) -> Vec<Url> {
+    pub(in crate::etcd) fn secure_urls(&self, given: &Given) -> Vec<Url> {
         let mut all = if *self == PEERS {
             let uses_tls = |all: &Vec<Url>| all.first().is_some_and(|url| url.is_secure && !url.is_file());
             peer_listeners(given).ok().filter(uses_tls).unwrap_or_default()
@@ -75,7 +75,7 @@ impl Port {
     }
 
     /// Returns the files that the flags name, if the port uses them.
-    pub(in crate::commands::etcd) fn files(&self, given: &Given) -> Option<TlsSettings> {
+    pub(in crate::etcd) fn files(&self, given: &Given) -> Option<TlsSettings> {
         let path = |flag| self.get(given, flag).map(|value| PathBuf::from(&value.text));
         let files = TlsSettings {
             certificate: path("cert-file")?,
@@ -86,7 +86,7 @@ impl Port {
     }
 
     /// Returns the files of the self-signed certificate, if the port uses one. As in etcd, named files have priority.
-    pub(in crate::commands::etcd) fn self_signed(&self, given: &Given) -> Option<TlsSettings> {
+    pub(in crate::etcd) fn self_signed(&self, given: &Given) -> Option<TlsSettings> {
         let is_named = self
             .get(given, "cert-file")
             .or(self.get(given, "key-file"))
@@ -186,7 +186,7 @@ impl Translation {
                 sources.join(" and ")
             ));
         }
-        crate::commands::etcd::self_signed::years(given)?;
+        crate::etcd::self_signed::years(given)?;
         self.imply(
             &format!("{section}.certificate"),
             &files.certificate.to_string_lossy(),

@@ -6,8 +6,8 @@ use concord_etcd::members::Record;
 use concord_net::tls::read_certificates;
 
 use super::Findings;
-use crate::commands::etcd::given::Given;
-use crate::commands::etcd::stored_urls::address_of;
+use crate::etcd::given::Given;
+use crate::etcd::stored_urls::address_of;
 
 impl Findings {
     /// Adds each source address from which another member would reject this one.
@@ -65,7 +65,7 @@ impl Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::etcd::given::{Request, read};
+    use crate::etcd::given::{Request, read};
 
     #[test]
     fn a_wildcard_that_covers_no_name_of_the_source_is_an_obstacle() {

@@ -9,7 +9,7 @@ use super::*;
 use concord_kv::config::Start;
 
 /// The flags of `etcd --help` of 3.5.1, and those of later releases of 3.5 and of 3.6.
-const OF_ETCD: &str = include_str!("../../../tests/testdata/etcd-flags.txt");
+const OF_ETCD: &str = include_str!("tests/flags.txt");
 
 /// What kubeadm 1.34 writes.
 const KUBEADM: &str = "--advertise-client-urls=https://10.0.0.1:2379 --cert-file=PKI/cert.pem --client-cert-auth=true \

@@ -8,7 +8,7 @@ use concord_net::tls::{Trust, client_config};
 use futures::future::join_all;
 use serde_json::Value;
 
-use crate::commands::etcd::given::Given;
+use crate::etcd::given::Given;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: usize = 1 << 20;

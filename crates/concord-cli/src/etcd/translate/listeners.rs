@@ -1,11 +1,11 @@
 //! Translates the URLs of clients and peers.
 
 use super::{IMPLIED, Translation, members};
-use crate::commands::etcd::given::{Given, Value};
-use crate::commands::etcd::values::{Url, bound, urls};
+use crate::etcd::given::{Given, Value};
+use crate::etcd::values::{Url, bound, urls};
 
 /// Returns the peer URLs that the flags give this member. Empty: they give none.
-pub(in crate::commands::etcd) fn flagged_peer_urls(given: &Given) -> Result<Vec<Url>, String> {
+pub(in crate::etcd) fn flagged_peer_urls(given: &Given) -> Result<Vec<Url>, String> {
     let own = urls(given.get("initial-advertise-peer-urls"))?;
     let listed = members(given.get("initial-cluster"))?.remove(given.text("name").unwrap_or("default"));
     Ok(listed.filter(|_| own.is_empty()).unwrap_or(own))

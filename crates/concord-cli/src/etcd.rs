@@ -22,7 +22,9 @@ mod values;
 use std::ffi::OsString;
 use std::path::Path;
 
-use concord_cli::{CliError, Out, Output};
+use crate::args::Output;
+use crate::error::CliError;
+use crate::output::Out;
 use concord_kv::config::Founder;
 use concord_raft::os::OsDisk;
 
