@@ -76,7 +76,8 @@ fn main() -> Result<(), Failure> {
         .build()?;
     let node = runtime.block_on(async {
         // Valgrind is slow.
-        let config = Config::temporary().request_timeout(Duration::from_mins(5));
+        let config =
+            Config::from(concord_handle::Config::temporary().request_timeout(Duration::from_mins(5)));
         let machine = Arc::new(OneThread(OsClock.now()));
         let node = Concord::from(concord_node::open_with(config.http("127.0.0.1:0").into(), machine).await?);
         node.put("greeting", VALUE).await?;

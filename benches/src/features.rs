@@ -110,7 +110,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_wrong_answer_fails_its_case() {
-        let db = Concord::open(Config::temporary()).await.unwrap();
+        let db = Concord::open(concord_handle::Config::temporary()).await.unwrap();
         let store = Store::new(db.clone(), 1);
         assert!(repeat(&store, "1 scan of texts").await.is_err());
         db.put("app/text/000000", "0".repeat(100)).await.unwrap();

@@ -9,11 +9,10 @@ use clap::Parser;
 use concord_core::Store;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::view::Version;
-use concord_handle::Error;
+use concord_handle::{Concord, Config, Error};
 use concord_raft::archive::{Archive, Point, Replay};
 use concord_raft::backup::BackupRepository;
 use concord_raft::os::OsDisk;
-use concord_server::{Concord, Config};
 use tokio::task::JoinSet;
 
 use crate::load::seconds;

@@ -23,7 +23,7 @@ fn objects_have_the_wanted_size_and_each_is_written_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_notices_a_missing_and_a_changed_object() {
-    let config = Config::temporary().etcd("127.0.0.1:0");
+    let config = Config::from(concord_handle::Config::temporary()).etcd("127.0.0.1:0");
     let node = Concord::open(config).await.unwrap();
     let client = Client::open(&node.etcd_address().unwrap().to_string())
         .await

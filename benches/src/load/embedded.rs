@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_handle::read::ReadConsistency;
-use concord_handle::{Error, PeerConfig, Secret, Value};
-use concord_server::{Concord, Config};
+use concord_handle::{Concord, Config, Error, PeerConfig, Secret, Value};
 use tempfile::TempDir;
 
 use super::driver::{Driver, Session};

@@ -59,7 +59,9 @@ async fn serves(driver: impl Watch) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_is_loaded_by_each_interface() {
-    let config = Config::temporary().http("127.0.0.1:0").etcd("127.0.0.1:0");
+    let config = Config::from(concord_handle::Config::temporary())
+        .http("127.0.0.1:0")
+        .etcd("127.0.0.1:0");
     let node = Concord::open(config).await.unwrap();
     let http = vec![node.http_address().unwrap().to_string()];
     let etcd = vec![node.etcd_address().unwrap().to_string()];

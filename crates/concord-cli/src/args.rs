@@ -78,7 +78,7 @@ pub(crate) use self::params::ParamArgs;
 pub(crate) use self::query::QueryArgs;
 pub(crate) use self::queue::{AddJobArgs, DeadJobsArgs, QueueCommand};
 pub(crate) use self::settings::{MirrorArgs, RunArgs};
-pub use self::start::{ConfigArgs, ConfigCommand, StartArgs};
+pub(crate) use self::start::{ConfigArgs, ConfigCommand, StartArgs};
 pub(crate) use self::subscription::{ConsumeArgs, SubscriptionCommand};
 pub(crate) use self::suggest::{suggest_command, suggest_separator};
 pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaName, TenantCommand};

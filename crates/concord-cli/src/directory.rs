@@ -25,10 +25,11 @@ use zeroize::Zeroizing;
 
 pub(crate) use self::opener::opener_of;
 use crate::args::{AcceptMoveArgs, ClientArgs, Command, ConsoleArgs, Output};
+use crate::config::{bucket, settings_file};
 use crate::error::CliError;
 use crate::os::Signals;
 use crate::output::{self, Out};
-use crate::{input, node, node_settings};
+use crate::{input, node_settings};
 
 /// How much longer the client of the routes waits than the guest behind them, whose error names the owner.
 const ROUTES_GRACE: Duration = Duration::from_secs(1);
@@ -65,7 +66,7 @@ impl Directory {
         // A command blocks on its input and output. If it is the owner, its guests must not wait for that.
         let mut config = Config::at(path).request_timeout(timeout).own_thread();
         let mut start = starter::of_this_program();
-        let settings_error = match node::settings_file(path) {
+        let settings_error = match settings_file(path) {
             // A file that declares nothing has the settings of `concord start`. No server can use it, so none is started.
             Ok(None) if path.join(SettingsFile::NAME).exists() => {
                 start = None;
@@ -194,8 +195,9 @@ fn file_in(variable: &str) -> Option<PathBuf> {
 fn with_secrets(mut config: Config) -> Config {
     let (settings, found) = (file_in("CONCORD_CONFIG"), survey(&config));
     config.backup = node_settings::backup_keys(None, settings.as_deref()).unwrap_or_default();
-    let bucket = found.bucket_url().zip(node::commands().ok());
-    config.backup.s3 = bucket.and_then(|(url, node)| (node.bucket)(url, settings.as_deref()).ok()?);
+    config.backup.s3 = found
+        .bucket_url()
+        .and_then(|url| bucket(url, settings.as_deref()).ok()?);
     let secret = file_in("CONCORD_AUDIT_SECRET_FILE").map(|file| concord_input::secret::read_shared(&file));
     if let Some(Ok(secret)) = secret {
         config.audit.insert(AuditConfig::new()).secret = Some(Secret::new(secret.as_str()));

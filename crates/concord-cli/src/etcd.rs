@@ -4,7 +4,7 @@
 //!   arguments, ETCD_*, YAML ── given ── translate ──▶ settings ──▶ check, adopt the data of etcd ──▶ the ordinary start
 //! ```
 //!
-//! This module only translates. Every check of a flag comes before the first change of the data directory.
+//! `concord-server` starts the node. Every check of a flag comes before the first change of the data directory.
 
 mod check;
 mod file;
@@ -20,20 +20,31 @@ mod translate;
 mod values;
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
-use crate::args::Output;
-use crate::error::CliError;
-use crate::output::Out;
-use concord_kv::config::Founder;
+use concord_kv::Config;
+use concord_kv::config::{EtcdConfig, Founder};
+use concord_kv::interface::load::Values;
 use concord_raft::os::OsDisk;
 
 use self::given::{Given, Request};
-use super::{config, start};
-use crate::{Config, EtcdConfig, Loaded, Loader};
+use crate::args::Output;
+use crate::config::{self, Loaded, Loader, node_of};
+use crate::error::CliError;
+use crate::output::Out;
 
-/// Runs the command line of etcd with these arguments.
-pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
+/// Returns the arguments for etcd, if the program has this name or this command.
+pub(crate) fn arguments(mut arguments: impl Iterator<Item = OsString>) -> Option<Vec<OsString>> {
+    let has_name = Path::new(&arguments.next()?)
+        .file_name()
+        .is_some_and(|name| name == "etcd" || name == "etcd.exe");
+    (has_name || arguments.next()? == "etcd").then(|| arguments.collect())
+}
+
+/// Reads the command line of etcd. Returns the start that it asks for, or answers it here.
+pub(crate) fn run(arguments: Vec<OsString>) -> Result<Option<(EtcdCommand, Loaded)>, CliError> {
     let arguments: Result<Vec<String>, _> = arguments.into_iter().map(OsString::into_string).collect();
     let mut arguments = arguments.map_err(|_| CliError::Usage("an argument is not UTF-8".to_owned()))?;
     let is_check = arguments
@@ -42,8 +53,8 @@ pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
         > 0;
     let variables: Vec<(String, String)> = config::environment().collect();
     let text = match given::read(&arguments, &variables).map_err(CliError::Usage)? {
-        Request::Start(given) if is_check => return check::run(&given, variables),
-        Request::Start(given) => return serve(&given, arguments, variables),
+        Request::Start(given) if is_check => return check::run(&given, variables).map(|()| None),
+        Request::Start(given) => return EtcdCommand::new(given, arguments, variables).map(Some),
         Request::Help => flags::help(),
         Request::Version => format!(
             "etcd Version: {}\nConcord Version: {}\n",
@@ -53,7 +64,17 @@ pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
     };
     let mut out = Out::new(Output::Table);
     out.bytes(text.as_bytes())?;
-    out.flush()
+    out.flush().map(|()| None)
+}
+
+/// Prints an error of `concord etcd`, and returns its exit code.
+pub fn print_etcd_error(error: &CliError) -> ExitCode {
+    let (text, code) = error.report(false);
+    if !text.is_empty() {
+        // If standard error is closed, the exit code still reports the failure.
+        let _ = writeln!(std::io::stderr(), "{text}");
+    }
+    code
 }
 
 /// The settings of a start.
@@ -85,9 +106,9 @@ impl Plan {
             .environment(variables)
             .overrides(translation.flags)
             .load()?;
-        let config = &mut loaded.config;
+        let config = &mut loaded.values;
         // Any other node starts again behind its handle, where the stored URLs are not read.
-        let is_restarted_here = config.peers.as_ref().is_some_and(|peers| peers.members_only);
+        let is_restarted_here = config.node.peers.as_ref().is_some_and(|peers| peers.members_only);
         if let Some(etcd) = &mut config.etcd {
             etcd.follows_member_update = is_restarted_here;
             match given.text("quota-backend-bytes") {
@@ -104,48 +125,88 @@ impl Plan {
     }
 }
 
-/// Reads the settings again, with the file that the arguments name.
-fn reload(arguments: &[String], variables: &[(String, String)]) -> Result<Loaded, CliError> {
-    match given::read(arguments, variables).map_err(CliError::Usage)? {
-        Request::Start(given) => Ok(Plan::new(&given, variables.to_vec())?.loaded),
-        Request::Help | Request::Version => Err(CliError::Usage("the settings start no node".to_owned())),
-    }
+/// What a start with the command line of etcd needs besides its settings.
+#[derive(Debug)]
+pub struct EtcdCommand {
+    given: Given,
+    arguments: Vec<String>,
+    variables: Vec<(String, String)>,
+    data_dir: PathBuf,
+    /// The id of the node if it has no data yet, or why it cannot start then.
+    first_id: Result<Option<u64>, String>,
+    founder: Option<Founder>,
+    notes: Vec<String>,
 }
 
-fn serve(given: &Given, arguments: Vec<String>, variables: Vec<(String, String)>) -> Result<(), CliError> {
-    let plan = Plan::new(given, variables.clone())?;
-    let load = Box::new(move || reload(&arguments, &variables));
-    let data_dir = &plan.loaded.config.data_dir.clone();
-    if !has_identity(data_dir) && !data_dir.join("member").exists() {
-        plan.first_id.clone().map_err(CliError::Usage)?;
-    }
-    let prepare_again = |config: &mut Config| {
-        if has_identity(&config.data_dir) {
-            stored_urls::apply(given, config, false);
+impl EtcdCommand {
+    fn new(
+        given: Given,
+        arguments: Vec<String>,
+        variables: Vec<(String, String)>,
+    ) -> Result<(Self, Loaded), CliError> {
+        let Plan {
+            loaded,
+            first_id,
+            founder,
+            notes,
+        } = Plan::new(&given, variables.clone())?;
+        let data_dir = loaded.values.node.data_dir.clone();
+        if !has_identity(&data_dir) && !data_dir.join("member").exists() {
+            first_id.clone().map_err(CliError::Usage)?;
         }
-    };
-    let prepare_first = |config: &mut Config| {
-        for note in &plan.notes {
+        let command = Self {
+            given,
+            arguments,
+            variables,
+            data_dir,
+            first_id,
+            founder,
+            notes,
+        };
+        Ok((command, loaded))
+    }
+
+    /// Reads the settings again, with the file that the arguments name.
+    pub fn load(&self) -> Result<Loaded, CliError> {
+        match given::read(&self.arguments, &self.variables).map_err(CliError::Usage)? {
+            Request::Start(given) => Ok(Plan::new(&given, self.variables.clone())?.loaded),
+            Request::Help | Request::Version => Err(CliError::Usage("the settings start no node".to_owned())),
+        }
+    }
+
+    /// Prepares the data directory and the settings for the first start of the node. The log must have started.
+    pub fn prepare(&self, config: &mut Values) -> Result<(), CliError> {
+        for note in &self.notes {
             tracing::warn!("{note}");
         }
-        let is_adopted = prepare(given, config)?;
-        self_signed::provide(given).map_err(refused)?;
-        if has_identity(&config.data_dir) {
-            stored_urls::apply(given, config, is_adopted);
+        let is_adopted = prepare_directory(&self.given, &node_of(config))?;
+        self_signed::provide(&self.given).map_err(refused)?;
+        if has_identity(&self.data_dir) {
+            stored_urls::apply(&self.given, config, is_adopted);
         }
         if !is_adopted {
-            obstacles::check_own_host(given, config).map_err(CliError::Usage)?;
+            obstacles::check_own_host(&self.given, &config.node).map_err(CliError::Usage)?;
         }
-        if !has_identity(&config.data_dir) && config.node_id.is_none() {
-            plan.first_id.map_err(CliError::Usage)?;
+        if !has_identity(&self.data_dir) && config.node.node_id.is_none() {
+            self.first_id.clone().map_err(CliError::Usage)?;
         }
-        if let Some(peers) = &mut config.peers {
-            peers.founder = plan.founder;
+        if let Some(peers) = &mut config.node.peers {
+            peers.founder.clone_from(&self.founder);
         }
         Ok(())
-    };
-    start::run_with(plan.loaded, load, prepare_first, &prepare_again)
-        .inspect_err(|_| concord_etcd::adopt::remove_unused_member_directory(data_dir))
+    }
+
+    /// Prepares the settings for a further start of the node in this process.
+    pub fn prepare_again(&self, config: &mut Values) {
+        if has_identity(&self.data_dir) {
+            stored_urls::apply(&self.given, config, false);
+        }
+    }
+
+    /// Removes what a failed start has left unused in the data directory.
+    pub fn clean_up(&self) {
+        concord_etcd::adopt::remove_unused_member_directory(&self.data_dir);
+    }
 }
 
 /// Whether a node of Concord has started in this directory. Its id is then fixed.
@@ -156,7 +217,7 @@ fn has_identity(data_dir: &Path) -> bool {
 }
 
 /// Does what the flags ask of the data directory. Returns whether it has adopted data of etcd.
-fn prepare(given: &Given, config: &Config) -> Result<bool, CliError> {
+fn prepare_directory(given: &Given, config: &Config) -> Result<bool, CliError> {
     let is_forced = given.is_on("force-new-cluster");
     check::before_adoption(given, config)?;
     let source = check::source(given, &config.data_dir);

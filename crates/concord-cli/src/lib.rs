@@ -3,14 +3,12 @@
 //!
 //! Most commands send HTTP requests to a running node (D-OPS-3). The exceptions are `context`, `cert`,
 //! `audit` with files, and the commands that work on files: `recover`, `doctor`, `backup verify` and
-//! `backup restore`. The surrounding program provides the commands that need the settings of a node
-//! ([`NodeCommands`]): `concord-server` adds `start` and `config`. For commands, flags and exit codes see
-//! `docs/reference/cli.md`.
+//! `backup restore`. This crate also reads the settings of a node, but does not run one: [`main`] returns `start`, `serve`
+//! and `etcd` to `concord-server`, as a [`NodeCommand`]. For commands, flags and exit codes see `docs/reference/cli.md`.
 
 mod args;
 mod credentials;
 mod input;
-mod node;
 mod node_settings;
 mod os;
 mod temporary_file;
@@ -22,15 +20,18 @@ mod outage;
 mod output;
 mod session;
 
+mod config;
+mod etcd;
+mod node;
+
 mod commands;
 mod run;
 
-pub use self::args::Output;
-pub use self::args::{ConfigArgs, ConfigCommand, StartArgs};
+pub use self::args::{Output, ServeArgs};
+pub use self::config::{DirectorySettings, Loaded, Loader};
 pub use self::error::{CliError, Exit};
 pub use self::escape::shown;
-pub use self::node::NodeCommands;
+pub use self::etcd::{EtcdCommand, print_etcd_error};
+pub use self::node::{NodeCommand, StartCommand};
 pub use self::output::Out;
-pub use self::run::main;
-#[doc(hidden)]
-pub use self::{args::ServeArgs, node::provide_serve, node::provide_settings_file};
+pub use self::run::{main, print_error};

@@ -1,68 +1,35 @@
-//! Commands that need the settings of a node. The surrounding program provides them.
+//! The commands that run a node. This crate reads their settings, and returns them to `concord-server`.
 
-use std::path::Path;
-use std::sync::OnceLock;
+use concord_kv::interface::load::Values;
 
-use concord_kv::config::S3Config;
-use concord_kv::interface::directory::SettingsFile;
-
-use crate::args::{ConfigCommand, ServeArgs, StartArgs};
+use crate::args::{ServeArgs, StartArgs};
+use crate::config::{self, Loaded};
 use crate::error::CliError;
+use crate::etcd::EtcdCommand;
 
-/// The functions of the surrounding program.
-#[derive(Clone, Copy, Debug)]
-pub struct NodeCommands {
-    /// `concord start`: runs a node until it is stopped.
-    pub start: fn(&StartArgs) -> Result<(), CliError>,
-    /// `concord config ...`
-    pub config: fn(&ConfigCommand) -> Result<(), CliError>,
-    /// Returns access to the bucket of this URL, by the settings in a file and in the environment.
-    pub bucket: fn(url: &str, config: Option<&Path>) -> Result<Option<S3Config>, CliError>,
+/// A command that the caller of [`main`](crate::main) must run.
+#[derive(Debug)]
+pub enum NodeCommand {
+    /// `concord start`, with its settings.
+    Start(Box<StartCommand>, Box<Loaded>),
+    /// `concord serve`. Its settings are read later, by the process that has locked the directory.
+    Serve(ServeArgs),
+    /// `concord etcd`, or the program under the name `etcd`, with its settings.
+    Etcd(Box<EtcdCommand>, Box<Loaded>),
 }
 
-/// Shared by the whole process, which has one command line.
-static COMMANDS: OnceLock<NodeCommands> = OnceLock::new();
+/// What `concord start` needs besides its settings.
+#[derive(Debug)]
+pub struct StartCommand(pub(crate) StartArgs);
 
-pub(crate) fn provide(commands: NodeCommands) {
-    // A second command line in the same process has the same surrounding program.
-    let _ = COMMANDS.set(commands);
-}
+impl StartCommand {
+    /// Reads the settings from the file, the environment and the flags.
+    pub fn load(&self) -> Result<Loaded, CliError> {
+        Ok(config::loader(&self.0).load()?)
+    }
 
-pub(crate) fn commands() -> Result<&'static NodeCommands, CliError> {
-    COMMANDS.get().ok_or_else(missing)
-}
-
-type Serve = fn(&ServeArgs) -> Result<(), CliError>;
-
-/// [`NodeCommands`] is released, and cannot grow.
-static SERVE: OnceLock<Serve> = OnceLock::new();
-
-/// Provides `concord serve`. Call it before [`main`](crate::main).
-pub fn provide_serve(serve: Serve) {
-    SERVE.get_or_init(|| serve);
-}
-
-pub(crate) fn has_serve() -> bool {
-    SERVE.get().is_some()
-}
-
-pub(crate) fn serve(args: &ServeArgs) -> Result<(), CliError> {
-    SERVE.get().ok_or_else(missing)?(args)
-}
-
-type ReadSettings = fn(&Path) -> Result<Option<SettingsFile>, CliError>;
-
-static READ_SETTINGS: OnceLock<ReadSettings> = OnceLock::new();
-
-/// Provides the reader of `concord.toml` in a data directory. Call it before [`main`](crate::main).
-pub fn provide_settings_file(read: ReadSettings) {
-    READ_SETTINGS.get_or_init(|| read);
-}
-
-pub(crate) fn settings_file(directory: &Path) -> Result<Option<SettingsFile>, CliError> {
-    READ_SETTINGS.get().map_or(Ok(None), |read| read(directory))
-}
-
-fn missing() -> CliError {
-    CliError::Usage("this program contains no server to run".to_owned())
+    /// Adds what `concord.toml` in the data directory declares. The log must have started.
+    pub fn prepare(&self, values: &mut Values) {
+        config::add_to_start(values, self.0.config.as_deref());
+    }
 }

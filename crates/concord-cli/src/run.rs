@@ -1,6 +1,8 @@
-//! Parses the command line of the process, runs the command and returns its exit code.
+//! Parses the command line of the process, and runs the command or returns it to the server.
 
+use std::ffi::OsString;
 use std::io::Write;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -8,30 +10,56 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
-use crate::args::{self, BeforeArgs, Cli, ClientArgs, Command, Output, PolicyCommand, UnderCluster};
+use crate::args::{
+    self, BeforeArgs, Cli, ClientArgs, Command, Output, PolicyCommand, StartArgs, UnderCluster,
+};
 use crate::commands::access::{self, AclOrder, tenant};
 use crate::commands::cluster::{audit, backup, change, health, status, top};
 use crate::commands::data::{
     bench, bulk, changes, diff, index, key, keyspace, query, subscription, transfer, undo, watch,
 };
-use crate::commands::files::{cert, context, doctor, manual, recover};
+use crate::commands::files::{cert, config, context, doctor, manual, recover};
 use crate::commands::options;
 use crate::commands::recipes::{election, hold, lease, queue, registry};
 use crate::commands::settings;
 use crate::directory;
 use crate::error::CliError;
-use crate::node::{self, NodeCommands};
+use crate::etcd;
+use crate::node::{NodeCommand, StartCommand};
 use crate::output::{self, Out};
 use crate::session::Session;
 use concord_auth::without_secrets;
 use concord_kv::interface::directory::check_other_views;
 
-/// Runs the command line of this process. `node` contains the commands that need the settings of a node.
-pub fn main(node: NodeCommands) -> ExitCode {
-    if let Some(code) = crate::os::run_if_guard() {
-        return code;
+/// Runs the command line of this process, and breaks with its exit code. A command that runs a node is returned to the
+/// caller instead. `has_etcd` tells whether the caller can serve the etcd API.
+pub fn main(has_etcd: bool) -> ControlFlow<ExitCode, NodeCommand> {
+    // The flags of etcd have the forms of Go, which the parser of the other commands does not read.
+    let outcome = match etcd::arguments(std::env::args_os()) {
+        Some(arguments) => run_etcd(arguments, has_etcd).map_err(|error| etcd::print_etcd_error(&error)),
+        None => parse_and_run(),
+    };
+    match outcome {
+        Ok(Some(command)) => ControlFlow::Continue(command),
+        Ok(None) => ControlFlow::Break(ExitCode::SUCCESS),
+        Err(code) => ControlFlow::Break(code),
     }
-    node::provide(node);
+}
+
+fn run_etcd(arguments: Vec<OsString>, has_etcd: bool) -> Result<Option<NodeCommand>, CliError> {
+    if !has_etcd {
+        let message = "this program was built without the feature `etcd`";
+        return Err(CliError::Usage(message.to_owned()));
+    }
+    let start = etcd::run(arguments)?;
+    Ok(start.map(|(command, loaded)| NodeCommand::Etcd(Box::new(command), Box::new(loaded))))
+}
+
+/// Runs any other command than `etcd`. The error is the exit code of a command that has reported its outcome.
+fn parse_and_run() -> Result<Option<NodeCommand>, ExitCode> {
+    if let Some(code) = crate::os::run_if_guard() {
+        return Err(code);
+    }
     crate::os::prepare_terminal();
     let mut shape = shape();
     let matches = shape
@@ -57,7 +85,7 @@ pub fn main(node: NodeCommands) -> ExitCode {
     };
     let client = match client_args(&before, &command, &matches) {
         Ok(client) => client,
-        Err(error) => return print_error(&error, asks_for_json()),
+        Err(error) => return Err(print_error(&error, asks_for_json())),
     };
     let local_output = || {
         leaf_of(&matches)
@@ -68,10 +96,8 @@ pub fn main(node: NodeCommands) -> ExitCode {
     };
     let as_json = client.as_ref().map(|client| client.output).or_else(local_output) == Some(Output::Json);
     let withheld = client.as_ref().and_then(|client| client.withheld_context.clone());
-    match run(command, client) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => print_error(&context::with_hint(error, withheld.as_deref()), as_json),
-    }
+    run(command, client)
+        .map_err(|error| print_error(&context::with_hint(error, withheld.as_deref()), as_json))
 }
 
 fn shape() -> clap::Command {
@@ -134,7 +160,7 @@ fn leaf_of(mut matches: &ArgMatches) -> &ArgMatches {
 }
 
 /// Prints an error and returns its exit code.
-fn print_error(error: &CliError, as_json: bool) -> ExitCode {
+pub fn print_error(error: &CliError, as_json: bool) -> ExitCode {
     let (text, code) = error.report(as_json);
     if !text.is_empty() {
         // If standard error is closed too, the message is dropped.
@@ -255,12 +281,19 @@ fn block_on(work: impl Future<Output = Result<(), CliError>>) -> Result<(), CliE
         .block_on(work)
 }
 
-fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
+fn start(args: StartArgs) -> Result<NodeCommand, CliError> {
+    let command = StartCommand(args);
+    let loaded = command.load()?;
+    Ok(NodeCommand::Start(Box::new(command), Box::new(loaded)))
+}
+
+fn run(command: Command, client: Option<ClientArgs>) -> Result<Option<NodeCommand>, CliError> {
     match command {
-        Command::Start(args) => (node::commands()?.start)(&args),
-        // The program reads the flags of etcd itself, if this command is its first argument.
+        Command::Start(args) => return start(*args).map(Some),
+        Command::Serve(args) => return Ok(Some(NodeCommand::Serve(args))),
+        // `main` reads the flags of etcd, if this command is its first argument.
         Command::Etcd => Err(CliError::Usage("`etcd` must be the first argument".to_owned())),
-        Command::Config(command) => (node::commands()?.config)(&command),
+        Command::Config(command) => config::run(&command),
         Command::Cert(command) => cert::run(&command),
         Command::Context(command) => context::run(&command),
         Command::Completions { shell } => completions(shell),
@@ -271,7 +304,6 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
             recover::run(&args)
         }
         Command::Doctor(args) => doctor::run(&args),
-        Command::Serve(args) => node::serve(&args),
         Command::AcceptMove(args) => directory::accept(&args),
         Command::Console(args) => block_on(directory::console(&args)),
         Command::Status(_)
@@ -314,7 +346,8 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         | Command::CanI(_)
         | Command::ExplainAccess(_)
         | Command::Cluster(_) => block_on(ask(command, client)),
-    }
+    }?;
+    Ok(None)
 }
 
 async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {

@@ -1,7 +1,7 @@
-//! The `concord` program: a node with its listeners, configured by settings.
+//! The `concord` program: runs a node with its listeners. It leaves flags, variables and files of settings to `concord-cli`.
 //!
 //! ```text
-//!   settings (file, variables, flags) ─▶ Config ─▶ Concord::open ─▶ a node, its listeners, its log
+//!   settings of the command line, or Config ─▶ Concord::open ─▶ a node, its listeners, its log
 //! ```
 //!
 //! Use `concord-kv` to embed a node, and `concord-handle` for a client of a running node. The [`Config`] of this
@@ -28,7 +28,7 @@
 
 #[cfg(feature = "cli")]
 mod commands;
-pub mod config;
+mod config;
 mod listeners;
 #[cfg(feature = "cli")]
 mod os;
@@ -36,8 +36,9 @@ mod os;
 mod readme;
 
 pub use concord_kv::Concord;
+pub use concord_kv::config::{EtcdConfig, HttpConfig};
 
-pub use self::config::{Config, EtcdConfig, HttpConfig, Loaded, Loader, LogFormat, Overrides};
+pub use self::config::Config;
 
 /// The command line.
 #[cfg(feature = "cli")]

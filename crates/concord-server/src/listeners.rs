@@ -1,47 +1,19 @@
 //! The configured listeners of a node, except the peer listener.
 
-use std::time::Duration;
+use concord_kv::Config;
+use concord_kv::interface::load::Values;
 
-use concord_kv::config::{EtcdConfig, HttpConfig};
-use concord_kv::interface::Interface;
-
-#[cfg(feature = "http")]
-pub(crate) fn http(
-    http: Option<HttpConfig>,
-    metrics_listen: Option<String>,
-    (metrics_public, metrics_plaintext): (bool, bool),
-    auth_by_certificate: bool,
-    login_ttl: Option<Duration>,
-) -> impl Interface + 'static {
-    let mut interface = concord_http::Http::default();
-    interface.http = http;
-    interface.metrics_listen = metrics_listen;
-    interface.metrics_public = metrics_public;
-    interface.metrics_plaintext = metrics_plaintext;
-    interface.auth_by_certificate = auth_by_certificate;
-    interface.login_ttl = login_ttl;
-    interface
-}
-
-#[cfg(not(feature = "http"))]
-pub(crate) fn http(
-    _: Option<HttpConfig>,
-    _: Option<String>,
-    _: (bool, bool),
-    _: bool,
-    _: Option<Duration>,
-) -> impl Interface + 'static {
-    missing::Missing("HTTP interface (feature `http`)")
-}
-
-#[cfg(feature = "etcd")]
-pub(crate) fn etcd(etcd: EtcdConfig) -> impl Interface + 'static {
-    concord_etcd::Etcd::new(etcd)
-}
-
-#[cfg(not(feature = "etcd"))]
-pub(crate) fn etcd(_: EtcdConfig) -> impl Interface + 'static {
-    missing::Missing("etcd API (feature `etcd`)")
+/// Returns the configuration of the node with its listeners.
+pub(crate) fn node_of(values: Values) -> Config {
+    #[cfg(feature = "http")]
+    let http = concord_http::Http::from_values;
+    #[cfg(not(feature = "http"))]
+    let http = |_: &Values| missing::Missing("HTTP interface (feature `http`)");
+    #[cfg(feature = "etcd")]
+    let etcd = concord_etcd::Etcd::new;
+    #[cfg(not(feature = "etcd"))]
+    let etcd = |_: concord_kv::config::EtcdConfig| missing::Missing("etcd API (feature `etcd`)");
+    values.into_node(http, etcd)
 }
 
 /// Without the feature of a configured listener, opening a node fails.

@@ -19,9 +19,8 @@ mod whole;
 
 use std::path::Path;
 
-use concord_kv::Secret;
 use concord_kv::config::{S3Config, S3Credentials};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, Secret};
 
 use server::{KEY_ID, REGION, SECRET_KEY, Server};
 

@@ -1,34 +1,38 @@
-//! `concord.toml` in a data directory. The server has no other settings, because any client may be its starter.
+//! `concord.toml` in a data directory. `concord serve` has no other settings, because any client may be its starter.
 
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-use concord_cli::CliError;
 use concord_http::HttpConfig;
 use concord_kv::Config;
 use concord_kv::config::RootToken;
 use concord_kv::interface::directory::{SettingsFile, settings_id};
+use concord_kv::interface::load::Values;
 
-use crate::{Loaded, Loader, Overrides};
+use super::load::{Loaded, Loader, Overrides, node_of};
+use crate::error::CliError;
 
-/// The settings of a server.
-pub(super) struct Settings {
-    pub(super) loaded: Loaded,
+/// The settings of `concord serve`.
+#[derive(Debug)]
+pub struct DirectorySettings {
+    /// The file as it was loaded.
+    pub loaded: Loaded,
     /// Those of the store.
-    pub(super) config: Config,
+    pub config: Config,
     /// The limits of the socket.
-    pub(super) http: HttpConfig,
+    pub http: HttpConfig,
 }
 
-impl Settings {
+impl DirectorySettings {
     /// Reads the file of a directory, if it has one. That directory must be the working directory.
-    pub(super) fn load(path: &Path) -> Result<Self, CliError> {
+    pub fn load(path: &Path) -> Result<Self, CliError> {
         // First, so that an edit during the load counts as a later one.
         let id = settings_id(path);
         let loaded = load(path)?;
-        let mut config = loaded.config.clone();
-        let http = config.http.take().expect("`load` enables HTTP");
-        let mut config = Config::from(config).shared();
+        let mut values = loaded.values.clone();
+        // The socket replaces the HTTP listener.
+        let http = values.clients.take().expect("`load` enables HTTP");
+        let mut config = node_of(&values).shared();
         anchor(&mut config, path);
         config.is_on_demand = true;
         // Even an empty file is a declaration.
@@ -39,8 +43,8 @@ impl Settings {
     }
 
     /// Returns the setting `metrics.listen`.
-    pub(super) fn metrics_address(&self) -> Option<&str> {
-        self.loaded.config.metrics_listen.as_deref()
+    pub fn metrics_address(&self) -> Option<&str> {
+        self.loaded.values.metrics_listen.as_deref()
     }
 }
 
@@ -54,17 +58,14 @@ fn load(path: &Path) -> Result<Loaded, CliError> {
         loader = loader.file(&file);
     }
     let mut loaded = loader.load()?;
-    path.clone_into(&mut loaded.config.data_dir);
-    let config = &loaded.config;
+    path.clone_into(&mut loaded.values.node.data_dir);
+    let config = &loaded.values;
     let unsupported = [
-        ("http.listen", loaded.place("http.listen").is_some()),
-        (
-            "http.tls",
-            config.http.as_ref().is_some_and(|http| http.tls.is_some()),
-        ),
+        ("http.listen", loaded.source("http.listen").is_some()),
+        ("http.tls", config.http().is_some_and(|http| http.tls.is_some())),
         ("etcd", config.etcd.is_some()),
-        ("peers", config.peers.is_some()),
-        ("cluster.from_archive", Config::from(config.clone()).from_archive),
+        ("peers", config.node.peers.is_some()),
+        ("cluster.from_archive", config.node.from_archive),
     ];
     match unsupported.into_iter().find(|(_, is_set)| *is_set) {
         None => Ok(loaded),
@@ -101,7 +102,7 @@ fn anchor(config: &mut Config, directory: &Path) {
 }
 
 /// Reads the file for another process than the server. No other thread may use the working directory meanwhile.
-pub(in crate::commands) fn read(directory: &Path) -> Result<Option<SettingsFile>, CliError> {
+pub(crate) fn settings_file(directory: &Path) -> Result<Option<SettingsFile>, CliError> {
     if directory.join(SettingsFile::NAME).symlink_metadata().is_err() {
         return Ok(None);
     }
@@ -109,7 +110,7 @@ pub(in crate::commands) fn read(directory: &Path) -> Result<Option<SettingsFile>
     let (before, path) = (std::env::current_dir(), directory.canonicalize().map_err(failed)?);
     // The loader reads the files that the settings name.
     std::env::set_current_dir(&path).map_err(failed)?;
-    let loaded = Settings::load(&path);
+    let loaded = DirectorySettings::load(&path);
     // A directory that this user cannot enter again has not resolved any relative path before either.
     drop(before.and_then(std::env::set_current_dir));
     let file = match loaded {
@@ -139,18 +140,18 @@ fn is_of_start(directory: &Path) -> bool {
 }
 
 /// I34: lets `concord start` continue what the file in its directory declares. `own` is the file of its own settings.
-pub(in crate::commands) fn add_to_start(config: &mut crate::Config, own: Option<&Path>) {
-    let path = config.data_dir.join(SettingsFile::NAME);
-    let Some(id) = settings_id(&config.data_dir) else {
+pub(crate) fn add_to_start(config: &mut Values, own: Option<&Path>) {
+    let path = config.node.data_dir.join(SettingsFile::NAME);
+    let Some(id) = settings_id(&config.node.data_dir) else {
         return;
     };
     let is_own = own.is_some_and(|own| own.canonicalize().ok() == path.canonicalize().ok());
     let file = match is_own {
-        true => Ok(Some(SettingsFile::new(config.clone().into(), id, true))),
-        false => read(&config.data_dir),
+        true => Ok(Some(SettingsFile::new(node_of(config), id, true))),
+        false => settings_file(&config.node.data_dir),
     };
     match file {
-        Ok(Some(file)) => config.set_settings_file(file),
+        Ok(Some(file)) => config.node.settings_file = Some(Arc::new(file)),
         Ok(None) => {}
         Err(error) => tracing::warn!(%error, "the present {} does not apply", path.display()),
     }

@@ -4,10 +4,9 @@ use std::path::Path;
 
 use concord_input::text::TextFile;
 use concord_input::value::hidden_in;
+use concord_kv::config::{ConfigError, SettingSource};
 use concord_kv::interface::load::{self, Raw};
 use toml::de::{DeTable, DeValue};
-
-use super::{ConfigError, SettingSource};
 
 /// One setting in a file.
 pub(super) struct Line {

@@ -3,23 +3,25 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use concord_kv::interface::load::{self, Layers, Raw, Sources};
+use concord_kv::Config;
+use concord_kv::config::{ConfigError, RootToken, SettingSource};
+use concord_kv::interface::load::{self, Layers, Raw, Sources, Values};
 use concord_kv::interface::{certificate_warnings, check_root_token};
 
-use super::{Config, ConfigError, RootToken, SettingSource, file};
+use super::file;
 
 /// Settings from flags, which override all other sources.
 #[derive(Clone, Debug, Default)]
-pub struct Overrides(Vec<(String, String, Raw)>);
+pub(crate) struct Overrides(Vec<(String, String, Raw)>);
 
 impl Overrides {
     /// Returns no settings.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::default()
     }
 
     /// Sets `key` if the flag was given. `flag` is its name in messages (`--data-dir`).
-    pub fn set(&mut self, flag: &str, key: &str, value: Option<impl ToString>) {
+    pub(crate) fn set(&mut self, flag: &str, key: &str, value: Option<impl ToString>) {
         if let Some(value) = value {
             self.0
                 .push((flag.to_owned(), key.to_owned(), Raw::Text(value.to_string())));
@@ -27,7 +29,7 @@ impl Overrides {
     }
 
     /// Sets a list if the flag was given at least once.
-    pub fn set_list(&mut self, flag: &str, key: &str, values: &[impl ToString]) {
+    pub(crate) fn set_list(&mut self, flag: &str, key: &str, values: &[impl ToString]) {
         if !values.is_empty() {
             let values = values.iter().map(ToString::to_string).collect();
             self.0.push((flag.to_owned(), key.to_owned(), Raw::List(values)));
@@ -36,19 +38,6 @@ impl Overrides {
 }
 
 /// Loads a configuration from several sources. Later sources override earlier ones: defaults, file, environment, flags.
-///
-/// ```
-/// use concord_server::{Loader, Overrides};
-///
-/// let mut flags = Overrides::new();
-/// flags.set("--http", "http.listen", Some("127.0.0.1:0"));
-/// let loaded = Loader::new()
-///     .environment([("CONCORD_NODE_ID".to_owned(), "7".to_owned())])
-///     .overrides(flags)
-///     .load()?;
-/// assert_eq!(loaded.config.node_id.map(|id| id.get()), Some(7));
-/// # Ok::<(), concord_kv::config::ConfigError>(())
-/// ```
 #[derive(Clone, Debug, Default)]
 pub struct Loader {
     defaults: Overrides,
@@ -65,8 +54,8 @@ pub struct Loader {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Loaded {
-    /// The validated configuration.
-    pub config: Config,
+    /// The validated settings.
+    pub values: Values,
     sources: Sources,
     warnings: Vec<String>,
 }
@@ -79,7 +68,7 @@ impl Loader {
 
     /// Sets other defaults, which every source overrides.
     #[must_use]
-    pub fn defaults(mut self, defaults: Overrides) -> Self {
+    pub(crate) fn defaults(mut self, defaults: Overrides) -> Self {
         self.defaults = defaults;
         self
     }
@@ -93,14 +82,14 @@ impl Loader {
 
     /// Adds the `CONCORD_*` variables among `variables`, which usually come from [`std::env::vars`].
     #[must_use]
-    pub fn environment(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
+    pub(crate) fn environment(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
         self.environment.extend(variables);
         self
     }
 
     /// Adds settings from flags.
     #[must_use]
-    pub fn overrides(mut self, overrides: Overrides) -> Self {
+    pub(crate) fn overrides(mut self, overrides: Overrides) -> Self {
         self.overrides.0.extend(overrides.0);
         self
     }
@@ -110,7 +99,7 @@ impl Loader {
     /// # Errors
     ///
     /// The first error, with the source of the setting. The node has not started.
-    pub fn load(self) -> Result<Loaded, ConfigError> {
+    pub(crate) fn load(self) -> Result<Loaded, ConfigError> {
         let skips_certificates = self.skips_certificates;
         let is_etcd = self.is_etcd;
         let (layers, errors) = self.layers();
@@ -160,14 +149,20 @@ impl Loader {
     }
 }
 
+/// Returns the configuration of the node with its listeners, which check their own settings.
+pub(crate) fn node_of(values: &Values) -> Config {
+    values
+        .clone()
+        .into_node(concord_http::Http::from_values, concord_etcd::Etcd::new)
+}
+
 /// Builds and validates the configuration.
 fn finish(layers: &Layers, skips_certificates: bool, is_etcd: bool) -> Result<Loaded, ConfigError> {
     let sources = layers.sources();
     let loaded = layers.build().and_then(|mut values| {
         values.node.is_etcd = is_etcd;
         let warnings = layers.warnings(&values);
-        let config = Config::from_values(values);
-        let node = concord_kv::Config::from(config.clone());
+        let node = node_of(&values);
         if let Some(RootToken::Given(_)) = node.root_token {
             check_root_token(&node)?;
         }
@@ -177,7 +172,7 @@ fn finish(layers: &Layers, skips_certificates: bool, is_etcd: bool) -> Result<Lo
             certificate_warnings(&node)?;
         }
         Ok(Loaded {
-            config,
+            values,
             sources: sources.clone(),
             warnings,
         })
@@ -198,16 +193,16 @@ impl Loaded {
     }
 
     /// Returns each setting that has a value, with the text of that value. Secrets are hidden.
-    pub(crate) fn values(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let values = self.config.clone().into_values();
-        load::all().filter_map(move |setting| Some((setting.key, file::written(&setting.value(&values)?))))
+    pub fn texts(&self) -> impl Iterator<Item = (&'static str, String)> {
+        load::all()
+            .filter_map(move |setting| Some((setting.key, file::written(&setting.value(&self.values)?))))
     }
 
     /// Returns the whole configuration as TOML, with the source of each line. Secrets are hidden.
-    pub fn show(&self) -> String {
+    pub(crate) fn show(&self) -> String {
         let mut text = String::new();
         let mut section = "";
-        for (key, value) in self.values() {
+        for (key, value) in self.texts() {
             let (table, name) = key.split_once('.').unwrap_or(("", key));
             if table != section {
                 section = table;

@@ -75,14 +75,9 @@ records and transactions.
   `verbose` work too. A filter that names no level and no part of the program is rejected.
 ";
 
-/// Returns the names of all settings with their descriptions.
-pub fn setting_names() -> impl Iterator<Item = (&'static str, &'static str)> {
-    load::all().map(|setting| (setting.key, setting.about))
-}
-
 /// Returns a Markdown page with the name, default and meaning of each setting.
 #[must_use]
-pub fn reference() -> String {
+pub(crate) fn reference() -> String {
     let mut page = HEAD.to_owned();
     for (table, heading) in SECTIONS {
         // Writing to a string cannot fail.

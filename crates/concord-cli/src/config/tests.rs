@@ -1,8 +1,13 @@
 //! Tests the sources, error messages and rules of the configuration.
 
 use std::path::Path;
+use std::time::Duration;
 
-use concord_kv::interface::load::{Layers, variable_of};
+use concord_core::ids::NodeId;
+use concord_kv::config::{
+    ConfigError, ConfigErrorKind, Profile, S3Config, S3Credentials, Secret, SettingSource, Start,
+};
+use concord_kv::interface::load::{Layers, LogFormat, all, variable_of};
 
 use super::*;
 
@@ -29,6 +34,10 @@ fn load_with(toml: &str, variables: &[(&str, &str)], overrides: Overrides) -> Re
         .load()
 }
 
+fn setting_names() -> impl Iterator<Item = &'static str> {
+    all().map(|setting| setting.key)
+}
+
 fn refusal(toml: &str) -> String {
     load(toml).map(|loaded| loaded.show()).unwrap_err().to_string()
 }
@@ -47,10 +56,10 @@ fn true_and_false_may_have_capitals() {
 #[test]
 fn defaults_are_the_dev_profile_on_loopback() {
     let loaded = Loader::new().load().unwrap();
-    assert_eq!(loaded.config.profile, Profile::Dev);
-    assert_eq!(loaded.config.data_dir, Path::new("./data"));
-    assert_eq!(loaded.config.http.unwrap().listen, "127.0.0.1:4000");
-    assert!(loaded.config.peers.is_none());
+    assert_eq!(loaded.values.node.profile, Profile::Dev);
+    assert_eq!(loaded.values.node.data_dir, Path::new("./data"));
+    assert_eq!(loaded.values.http().cloned().unwrap().listen, "127.0.0.1:4000");
+    assert!(loaded.values.node.peers.is_none());
 }
 
 /// Settings that exclude each other in one source replace each other across sources.
@@ -60,7 +69,7 @@ fn a_flag_replaces_how_the_file_finds_the_cluster() {
     let mut flags = Overrides::new();
     flags.set("--join", "peers.join", Some("127.0.0.1:2"));
     let loaded = load_with(file, &[], flags.clone()).unwrap();
-    let start = loaded.config.peers.as_ref().unwrap().start.clone();
+    let start = loaded.values.node.peers.as_ref().unwrap().start.clone();
     assert_eq!(start, Start::Join("127.0.0.1:2".to_owned()));
     assert_eq!(loaded.source("peers.seeds"), None);
     // A way that is turned off replaces nothing: the node would form a cluster of its own.
@@ -69,7 +78,7 @@ fn a_flag_replaces_how_the_file_finds_the_cluster() {
         ("CONCORD_PEERS_DISCOVER", "false"),
     ];
     let kept = load_with(file, &off, Overrides::new()).unwrap();
-    assert!(matches!(kept.config.peers.unwrap().start, Start::Seeds(_)));
+    assert!(matches!(kept.values.node.peers.unwrap().start, Start::Seeds(_)));
     flags.set("--discover", "peers.discover", Some("true"));
     let both = load_with(file, &[], flags).unwrap_err().to_string();
     assert!(both.contains("cannot be combined with"), "{both}");
@@ -87,9 +96,9 @@ fn later_layers_win() {
         ("HOME", "/"),
     ];
     let loaded = load_with(file, &variables, flags).unwrap();
-    assert_eq!(loaded.config.data_dir, Path::new("a"));
-    assert_eq!(loaded.config.node_id.unwrap().get(), 2);
-    assert_eq!(loaded.config.http.as_ref().unwrap().listen, "127.0.0.1:3");
+    assert_eq!(loaded.values.node.data_dir, Path::new("a"));
+    assert_eq!(loaded.values.node.node_id.unwrap().get(), 2);
+    assert_eq!(loaded.values.http().unwrap().listen, "127.0.0.1:3");
     assert_eq!(
         loaded.source("http.listen"),
         Some(&SettingSource::Flag("--http".to_owned()))
@@ -146,11 +155,11 @@ fn the_listener_for_etcd_has_the_limits_of_http() {
         let loaded = load(&format!("{http}{is_enabled}{etcd}")).unwrap();
         let shown = loaded.show();
         assert!(shown.contains("idle_timeout = \"7s\""), "{shown}");
-        let config = loaded.config.etcd.unwrap();
+        let config = loaded.values.etcd.unwrap();
         assert_eq!(config.http.idle_timeout, Duration::from_secs(7));
         assert_eq!(config.token_ttl, Duration::from_secs(60));
     }
-    assert!(load("").unwrap().config.etcd.is_none());
+    assert!(load("").unwrap().values.etcd.is_none());
 }
 
 #[test]
@@ -402,7 +411,7 @@ fn gossip_needs_a_secret_and_addresses() {
     let shown = loaded.show();
     assert!(shown.contains("gossip.seeds = [\"gossip.example:2\"]"), "{shown}");
     assert_eq!(
-        loaded.config.peers.unwrap().gossip.unwrap().seeds,
+        loaded.values.node.peers.unwrap().gossip.unwrap().seeds,
         ["gossip.example:2"]
     );
 }
@@ -444,7 +453,7 @@ fn a_root_token_without_authentication_is_a_warning() {
         ("auth.recover_root = true\n", &variable[..], 0),
     ] {
         let loaded = load_with(toml, variables, Overrides::new()).unwrap();
-        let warnings = loaded.config.warnings();
+        let warnings = node_of(&loaded.values).warnings();
         assert_eq!(warnings.len(), count, "{toml}: {warnings:?}");
         for warning in warnings {
             assert!(warning.contains("auth.mode") && !warning.contains(&secret));
@@ -468,7 +477,7 @@ fn a_short_archive_retention_without_a_unit_is_a_warning() {
 fn a_retention_needs_no_schedule() {
     let toml = "backup.keep_count = 3\nbackup.keep_days = 3\n";
     let loaded = load_with(toml, &[], Overrides::new()).unwrap();
-    assert_eq!(loaded.config.warnings(), [""; 0]);
+    assert_eq!(node_of(&loaded.values).warnings(), [""; 0]);
 }
 
 #[test]
@@ -476,7 +485,7 @@ fn peers_of_other_machines_need_a_secret() {
     let local =
         load("[peers]\nlisten = \"127.0.0.1:1\"\nseeds = [\"127.0.0.1:1\", \"localhost:2\", \"[::1]:3\"]\n")
             .unwrap();
-    assert_eq!(local.config.warnings().len(), 1);
+    assert_eq!(node_of(&local.values).warnings().len(), 1);
     for remote in [
         "[peers]\nlisten = \"10.0.0.1:1\"\n",
         "[peers]\nlisten = \"127.0.0.1:1\"\njoin = \"10.0.0.2:1\"\n",
@@ -513,7 +522,7 @@ fn prod_does_nothing_unsafe_unasked() {
         assert!(found.contains(&format!("`{missing}`")), "{toml}\n{found}");
     }
     let said = "profile = \"prod\"\ndata_dir = \"d\"\nauth.mode = \"off\"\n[http]\nlisten = \"0.0.0.0:4000\"\nplaintext = true\n";
-    assert_eq!(load(said).unwrap().config.logging.format, LogFormat::Json);
+    assert_eq!(load(said).unwrap().values.logging.format, LogFormat::Json);
 }
 
 #[test]
@@ -538,7 +547,7 @@ fn a_secret_file_is_read_without_its_line_end() {
     ))
     .unwrap();
     assert_eq!(
-        loaded.config.peers.unwrap().secret,
+        loaded.values.node.peers.unwrap().secret,
         Some(Secret::new("0123456789abcdef"))
     );
 }
@@ -546,12 +555,12 @@ fn a_secret_file_is_read_without_its_line_end() {
 #[test]
 fn prod_keeps_an_audit_log_unless_told_otherwise() {
     let prod = "profile = \"prod\"\nauth.mode = \"off\"\ndata_dir = \"d\"\n";
-    assert!(load("").unwrap().config.audit.is_none());
-    assert!(load(prod).unwrap().config.audit.is_some());
+    assert!(load("").unwrap().values.node.audit.is_none());
+    assert!(load(prod).unwrap().values.node.audit.is_some());
     let without = format!("{prod}[audit]\nenabled = false\n");
-    assert!(load(&without).unwrap().config.audit.is_none());
+    assert!(load(&without).unwrap().values.node.audit.is_none());
     let unlimited = load("[audit]\nenabled = true\nretention_bytes = 0\n").unwrap();
-    assert_eq!(unlimited.config.audit.unwrap().retention_bytes, 0);
+    assert_eq!(unlimited.values.node.audit.unwrap().retention_bytes, 0);
 }
 
 #[test]
@@ -590,7 +599,7 @@ fn unknown_variables_are_refused_but_for_those_of_others() {
 
 #[test]
 fn every_setting_has_its_own_variable() {
-    let mut names: Vec<String> = setting_names().map(|(key, _)| variable_of(key)).collect();
+    let mut names: Vec<String> = setting_names().map(variable_of).collect();
     names.sort();
     let count = names.len();
     names.dedup();
@@ -604,7 +613,7 @@ fn the_reference_has_every_setting_as_it_is() {
         page == reference(),
         "run: concord config reference > docs/reference/config.md"
     );
-    for (key, _) in setting_names() {
+    for key in setting_names() {
         let start = format!("| `{key}` | ");
         let rest = page.lines().find_map(|line| line.strip_prefix(&start));
         let rest = rest.unwrap_or_else(|| panic!("`{key}` needs a heading in SECTIONS"));
@@ -638,7 +647,7 @@ fn the_files_of_a_deployment_name_settings_that_exist() {
 fn the_memory_in_flight_can_be_set_for_the_etcd_port_alone() {
     let loaded =
         load("etcd.listen = '127.0.0.1:1'\n[http]\nenabled = false\nin_flight_bytes_max = '256MiB'\n");
-    let etcd = loaded.unwrap().config.etcd.unwrap();
+    let etcd = loaded.unwrap().values.etcd.unwrap();
     assert_eq!(etcd.http.in_flight_bytes_max, Some(256 << 20));
 }
 
@@ -648,5 +657,5 @@ fn an_empty_variable_is_not_set() {
     let variables = empty.map(|name| (name.to_owned(), String::new()));
     let loaded = Loader::new().environment(variables).load().unwrap();
     assert_eq!(loaded.source("node_id"), None);
-    assert_eq!(loaded.config.node_id, None);
+    assert_eq!(loaded.values.node.node_id, None);
 }

@@ -16,11 +16,8 @@ const OUTPUT_BYTES_MAX: u64 = 16 << 10;
 /// How the report of an error begins. Its code follows.
 const REPORT: &str = "concord: ";
 
-/// Returns `None` if this program contains no server.
+/// Returns `None` if the path of this program is unknown.
 pub(super) fn of_this_program() -> Option<StartServer> {
-    if !crate::node::has_serve() {
-        return None;
-    }
     // Now, because the system gives no usable path after an upgrade has replaced the file.
     let program = std::env::current_exe().ok()?;
     Some(Arc::new(move |directory| start(&program, directory)))

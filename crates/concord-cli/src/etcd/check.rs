@@ -5,11 +5,9 @@ mod source;
 
 use std::path::Path;
 
-use crate::args::Output;
-use crate::error::CliError;
-use crate::output::Out;
 use concord_core::memory::{MemoryPlan, node_memory_bytes};
 use concord_etcd::adopt::{self, Source, Survey};
+use concord_kv::Config;
 use concord_kv::interface::store_capacity;
 use concord_raft::limits::VOTERS_MAX;
 use concord_raft::os::{OsDisk, usable_memory_bytes};
@@ -17,7 +15,9 @@ use concord_raft::ports::Disk as _;
 
 use super::given::Given;
 use super::{Plan, obstacles, refused, translate};
-use crate::Config;
+use crate::args::Output;
+use crate::error::CliError;
+use crate::output::Out;
 
 const MIB: u64 = 1 << 20;
 /// The memory of an adoption without data.
@@ -65,9 +65,9 @@ pub(super) fn run(given: &Given, variables: Vec<(String, String)>) -> Result<(),
     let settings = match Plan::new(given, variables) {
         Ok(plan) => {
             found.warnings.extend(plan.notes);
-            let peers = plan.loaded.config.peers.as_ref();
+            let peers = plan.loaded.values.node.peers.as_ref();
             checks_source = peers.is_some_and(|peers| peers.tls_rules.check_source);
-            Limits::of(&plan.loaded.config)
+            Limits::of(&plan.loaded.values.node)
         }
         Err(error) => {
             // Otherwise it repeats an obstacle of the flags.

@@ -4,14 +4,13 @@ use std::error::Error;
 use std::sync::Arc;
 
 use concord_core::Store;
+use concord_kv::Config;
 use concord_kv::interface::directory::check_other_views;
 use concord_kv::interface::running_majority;
 use concord_raft::StorageError;
 use concord_raft::offline::{OfflineError, Survivor, SurvivorFacts, resume_recovery};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
 use concord_raft::ports::Clock as _;
-
-use crate::Config;
 
 /// Makes the node the only member of a new cluster. A flag that stays in a unit changes nothing at the next start.
 pub(super) fn new_cluster(config: &Config) -> Result<(), Box<dyn Error>> {
@@ -49,7 +48,7 @@ fn check_cluster_is_lost(config: &Config, facts: &SurvivorFacts) -> Result<(), B
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let running = runtime.block_on(running_majority(&config.clone().into(), facts));
+    let running = runtime.block_on(running_majority(config, facts));
     // A lookup in DNS may still run.
     runtime.shutdown_background();
     let Some(addresses) = running? else { return Ok(()) };

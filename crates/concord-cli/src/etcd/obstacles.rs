@@ -3,11 +3,11 @@
 use std::error::Error as _;
 
 use concord_input::value::items;
+use concord_kv::Config;
 use concord_net::tls::{Tls, TlsPurpose, TlsRules, read_certificates};
 
 use super::given::Given;
 use super::translate::{self, CLIENTS, PEERS, Port};
-use crate::Config;
 
 /// Returns all obstacles, each with its remedy.
 pub(super) fn all(given: &Given) -> Vec<String> {

@@ -2,14 +2,15 @@
 
 use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
 
+use concord_kv::interface::load::Values;
+
 use super::given::{Given, Value};
 use super::translate::flagged_peer_urls;
 use super::values::Url;
-use crate::Config;
 
 /// Replaces the advertised peer URLs of a directory with data. Blocks.
-pub(super) fn apply(given: &Given, config: &mut Config, is_adopted: bool) {
-    let (Some(peers), Some(etcd)) = (&mut config.peers, &mut config.etcd) else {
+pub(super) fn apply(given: &Given, config: &mut Values, is_adopted: bool) {
+    let (Some(peers), Some(etcd)) = (&mut config.node.peers, &mut config.etcd) else {
         return;
     };
     let flagged: Vec<String> = flagged_peer_urls(given)
@@ -28,7 +29,8 @@ pub(super) fn apply(given: &Given, config: &mut Config, is_adopted: bool) {
             .unwrap_or_default();
         own.any(|own| targets.iter().any(|target| covers(own, *target)))
     };
-    let Some(stored) = concord_etcd::peer_urls::choose(&config.data_dir, &flagged, is_adopted, listens_at)
+    let Some(stored) =
+        concord_etcd::peer_urls::choose(&config.node.data_dir, &flagged, is_adopted, listens_at)
     else {
         return;
     };

@@ -4,9 +4,11 @@ mod configurations;
 
 use std::time::Duration;
 
+use concord_kv::Concord;
+use concord_kv::config::Start;
+
 use super::flags::Effect;
 use super::*;
-use concord_kv::config::Start;
 
 /// The flags of `etcd --help` of 3.5.1, and those of later releases of 3.5 and of 3.6.
 const OF_ETCD: &str = include_str!("tests/flags.txt");
@@ -93,9 +95,9 @@ fn no_flag_that_protects_a_node_is_ignored() {
 #[test]
 fn without_flags_a_node_has_the_defaults_of_etcd() {
     let plan = plan("").unwrap();
-    let config = &plan.loaded.config;
+    let config = &node_of(&plan.loaded.values);
     assert_eq!(config.data_dir, Path::new("default.etcd"));
-    assert!(config.http.is_none());
+    assert!(plan.loaded.values.http().is_none());
     assert_eq!(config.peers.as_ref().unwrap().start, Start::Alone);
     let id = concord_etcd::members::member_id(&["http://localhost:2380".to_owned()], "etcd-cluster");
     assert_eq!(plan.first_id, Ok(Some(id)));
@@ -110,9 +112,11 @@ fn without_flags_a_node_has_the_defaults_of_etcd() {
     assert!(config.warnings().concat().contains("neither TLS nor a secret"));
     assert!(config.shared_leases);
     let in_image = self::plan("CONCORD_DATA_DIR=/data CONCORD_HTTP_LISTEN=0.0.0.0:4000").unwrap();
-    assert!(in_image.loaded.config.http.is_none() && in_image.loaded.config.data_dir == config.data_dir);
+    assert!(
+        in_image.loaded.values.http().is_none() && in_image.loaded.values.node.data_dir == config.data_dir
+    );
     let plan = self::plan("CONCORD_HTTP_ENABLED=true CONCORD_METRICS_PUBLIC=false").unwrap();
-    assert!(plan.loaded.config.http.is_some() && !plan.loaded.config.metrics_public);
+    assert!(plan.loaded.values.http().is_some() && !plan.loaded.values.metrics_public);
 }
 
 #[test]
@@ -141,7 +145,7 @@ fn the_flags_of_kubeadm_need_no_secret_and_no_certificate_of_a_node() {
         plan.notes,
         ["--feature-gates is ignored: it selects internals of etcd"]
     );
-    assert_eq!(plan.loaded.config.warnings(), [""; 0]);
+    assert_eq!(node_of(&plan.loaded.values).warnings(), [""; 0]);
 }
 
 /// The variables of the unit of Debian, and those of a guide for Patroni.
@@ -162,7 +166,7 @@ fn variables_form_or_join_a_cluster() {
             r#"listen_also = ["127.0.0.1:7001"]"#,
         ],
     );
-    assert_eq!(new.loaded.config.timing.election_max, Duration::from_secs(5));
+    assert_eq!(new.loaded.values.node.timing.election_max, Duration::from_secs(5));
     assert!(matches!(new.first_id, Ok(Some(_))));
     assert_eq!(new.notes.len(), 2, "{:?}", new.notes);
     let joining = plan(&format!("{line} -initial-cluster-state existing")).unwrap();
@@ -261,7 +265,7 @@ fn a_file_replaces_flags_and_variables() {
         r#"watch_progress = "5s""#,
     ];
     assert_shows(&plan, &lines);
-    assert_eq!(plan.loaded.config.data_dir, Path::new("it's #1.etcd"));
+    assert_eq!(plan.loaded.values.node.data_dir, Path::new("it's #1.etcd"));
     assert_eq!(plan.notes.len(), 3, "{:?}", plan.notes);
     for (text, words) in [
         ("name: a\nProxy: on", "etcd.yml:2: proxy is refused"),
@@ -302,7 +306,7 @@ async fn probes_need_neither_a_certificate_nor_a_token() {
         ANY = "127.0.0.1:0"
     );
     let plan = plan(&with_certificates(&line, directory.path())).unwrap();
-    let db = crate::Concord::open(plan.loaded.config).await.unwrap();
+    let db = Concord::open(node_of(&plan.loaded.values)).await.unwrap();
     db.wait_until_ready(Duration::from_secs(60)).await.unwrap();
     let of_etcd = db.running().interface_address("etcd metrics").unwrap();
     for address in [of_etcd, db.metrics_address().unwrap()] {

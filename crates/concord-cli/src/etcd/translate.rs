@@ -15,7 +15,7 @@ pub(super) use self::listeners::flagged_peer_urls;
 pub(super) use self::security::{CLIENTS, PEERS, Port};
 use super::given::{Given, Value};
 use super::values::{Url, duration, millis, number};
-use crate::Overrides;
+use crate::config::Overrides;
 
 /// The source of the settings that no flag gives.
 const IMPLIED: &str = "the defaults of etcd";

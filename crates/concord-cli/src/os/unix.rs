@@ -71,6 +71,11 @@ pub(crate) fn file_of(stream: impl AsFd) -> io::Result<File> {
     Ok(stream.as_fd().try_clone_to_owned()?.into())
 }
 
+/// Checks that this process may create files in a directory.
+pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
+    Ok(rustix::fs::access(directory, rustix::fs::Access::WRITE_OK)?)
+}
+
 /// Creates a file with these permissions, for reading and writing. Fails if it exists.
 pub(crate) fn create_new(path: &Path, mode: u32) -> io::Result<File> {
     File::options()

@@ -95,6 +95,11 @@ pub(crate) fn file_of(stream: impl AsHandle) -> io::Result<File> {
     Ok(stream.as_handle().try_clone_to_owned()?.into())
 }
 
+/// Checks only that the directory can be read. Its access list decides at the first write.
+pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
+    directory.read_dir().map(drop)
+}
+
 /// The file inherits the access list of its directory.
 pub(crate) fn create_new(path: &Path, _mode: u32) -> io::Result<File> {
     File::create_new(path)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_kv::config::{ConfigError, HttpConfig, Profile, check_address, is_loopback};
+use concord_kv::interface::load::Values;
 use concord_kv::interface::{Bound, Interface, Server};
 use concord_kv::limits::ETCD_TOKEN_TTL;
 use concord_kv::{Concord, Config, OpenError};
@@ -59,6 +60,19 @@ impl Http {
         Self {
             http: Some(http),
             ..Self::default()
+        }
+    }
+
+    /// Creates the interface that the settings of the program `concord` describe.
+    #[doc(hidden)]
+    pub fn from_values(values: &Values) -> Self {
+        Self {
+            http: values.http().cloned(),
+            metrics_listen: values.metrics_listen.clone(),
+            metrics_public: values.metrics_public,
+            metrics_plaintext: values.metrics_plaintext,
+            auth_by_certificate: values.http_accepts_certificates(),
+            login_ttl: values.etcd.as_ref().map(|etcd| etcd.token_ttl),
         }
     }
 }

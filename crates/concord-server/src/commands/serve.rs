@@ -14,14 +14,13 @@ mod detach;
 mod directory;
 mod log;
 mod record;
-pub(super) mod settings;
 
 use std::cell::Cell;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_cli::{CliError, ServeArgs};
+use concord_cli::{CliError, DirectorySettings, ServeArgs};
 use concord_core::memory::node_memory_bytes;
 use concord_core::version::MachineVersion;
 use concord_http::DirectorySocket;
@@ -38,7 +37,6 @@ use self::control::Request;
 use self::directory::{Directory, LOOK_INTERVAL};
 use self::log::Log;
 use self::record::Record;
-use self::settings::Settings;
 use super::start::systemd::Systemd;
 use super::start::{END_TIMEOUT, failed, runtime_builder, start_logging};
 use crate::os::{self, StopSignals, daemon};
@@ -139,7 +137,7 @@ fn run_server(
     directory: &Arc<Directory>,
     record: &mut Record,
 ) -> Result<End, CliError> {
-    let mut settings = Settings::load(path)?;
+    let mut settings = DirectorySettings::load(path)?;
     settings.config.keeps_machine_version = !record::upgrades(args);
     let stated_memory = settings.config.memory_bytes;
     // This may start the program again with the same arguments, in the new working directory.
@@ -148,7 +146,7 @@ fn run_server(
     }
     let log = args.detached.then(Arc::<Log>::default);
     drop(start_logging(
-        &settings.loaded.config.logging,
+        &settings.loaded.values.logging,
         log.clone().map(BoxMakeWriter::new),
     )?);
     for warning in settings.loaded.warnings() {
@@ -206,7 +204,7 @@ struct Server<'a> {
     path: &'a Path,
     concord: &'a Concord,
     directory: &'a Directory,
-    settings: &'a Settings,
+    settings: &'a DirectorySettings,
 }
 
 impl Server<'_> {

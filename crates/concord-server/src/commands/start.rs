@@ -1,4 +1,4 @@
-//! `concord start`: runs a node as a process.
+//! `concord start` and `concord etcd`: runs a node as a process.
 //!
 //! The first Ctrl-C or SIGTERM stops the node gracefully: it answers the requests in flight, transfers leadership and
 //! closes the log. The second one stops the process immediately. No acknowledged write is lost in either case.
@@ -12,8 +12,11 @@ use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_cli::{CliError, StartArgs};
+use concord_cli::{CliError, EtcdCommand, Loaded, StartCommand};
 use concord_core::memory::{MemoryPlan, node_memory_bytes};
+use concord_kv::config::RootToken;
+use concord_kv::interface::load::{LogFormat, LoggingConfig, Values};
+use concord_kv::{Concord, Error};
 use concord_raft::StopReason;
 use concord_raft::os::{raise_open_files_max, usable_memory_bytes};
 use concord_raft::tasks::spawn_alone;
@@ -26,11 +29,8 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use self::reload::{Load, SetFilter, Settings};
 use self::systemd::Systemd;
-use super::config;
-use crate::config::{LoggingConfig, RootToken};
+use crate::listeners;
 use crate::os::{self, Hangups, StopSignals};
-use crate::{Concord, Config, Loaded, LogFormat};
-use concord_kv::Error;
 
 /// The exit code after a second Ctrl-C: 128 + SIGINT, as in shells.
 const INTERRUPTED: i32 = 130;
@@ -39,40 +39,50 @@ const INTERRUPTED: i32 = 130;
 pub(super) const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until the process receives a signal to stop, or the node fails.
-pub(super) fn run(args: &StartArgs) -> Result<(), CliError> {
-    let again = args.clone();
+pub(super) fn run(command: &Arc<StartCommand>, loaded: Loaded) -> Result<(), CliError> {
+    let for_reload = Arc::clone(command);
+    let prepare = |config: &mut Values| {
+        command.prepare(config);
+        Ok(())
+    };
+    run_with(loaded, Box::new(move || for_reload.load()), prepare, &|_| {})
+}
+
+/// Does the same for the command line of etcd.
+pub(super) fn run_as_etcd(command: &Arc<EtcdCommand>, loaded: Loaded) -> Result<(), CliError> {
+    let for_reload = Arc::clone(command);
+    let prepare = |config: &mut Values| command.prepare(config);
+    let prepare_again = |config: &mut Values| command.prepare_again(config);
     run_with(
-        config::load(args)?,
-        Box::new(move || config::load(&again)),
-        |config| {
-            super::serve::settings::add_to_start(config, args.config.as_deref());
-            Ok(())
-        },
-        &|_| {},
+        loaded,
+        Box::new(move || for_reload.load()),
+        prepare,
+        &prepare_again,
     )
+    .inspect_err(|_| command.clean_up())
 }
 
 /// Runs a node with these settings. `load` reads them again on SIGHUP.
 /// `prepare` runs after the log has started, and before the node opens its data. `prepare_again` runs before each
 /// further start of the node in this process.
-pub(super) fn run_with(
+fn run_with(
     loaded: Loaded,
     load: Load,
-    prepare: impl FnOnce(&mut Config) -> Result<(), CliError>,
-    prepare_again: &dyn Fn(&mut Config),
+    prepare: impl FnOnce(&mut Values) -> Result<(), CliError>,
+    prepare_again: &dyn Fn(&mut Values),
 ) -> Result<(), CliError> {
-    let stated_memory = loaded.config.memory_bytes;
+    let stated_memory = loaded.values.node.memory_bytes;
     os::fit_allocator_to(stated_memory);
-    let set_filter = start_logging(&loaded.config.logging, None)?;
+    let set_filter = start_logging(&loaded.values.logging, None)?;
     for warning in loaded.warnings() {
         tracing::warn!("{warning}");
     }
-    let mut config = loaded.config.clone();
+    let mut config = loaded.values.clone();
     let format = config.logging.format;
     prepare(&mut config).map_err(|error| announce::failure(error, format))?;
     // Any other output ends in a log, which more people can read.
     if !std::io::stdout().is_terminal() {
-        config.root_token.get_or_insert(RootToken::Saved);
+        config.node.root_token.get_or_insert(RootToken::Saved);
     }
     if cfg!(debug_assertions) {
         tracing::info!(
@@ -87,7 +97,7 @@ pub(super) fn run_with(
         .thread_name("concord")
         .build()
         .map_err(|e| CliError::io("cannot start", e))?;
-    os::delay_huge_pages(&runtime, &config.data_dir);
+    os::delay_huge_pages(&runtime, &config.node.data_dir);
     let settings = Settings::new(&loaded, config, load, set_filter);
     // It has the secrets of the start, which a reload may withdraw.
     drop(loaded);
@@ -109,12 +119,12 @@ pub(super) fn runtime_builder(stated_memory: Option<u64>) -> tokio::runtime::Bui
     builder
 }
 
-async fn serve(settings: &Arc<Settings>, config: Config, again: &mut again::Again) -> Result<(), CliError> {
+async fn serve(settings: &Arc<Settings>, config: Values, again: &mut again::Again) -> Result<(), CliError> {
     let no_signals = |error| CliError::io("cannot listen for signals", error);
     let mut stop = StopSignals::new().map_err(no_signals)?;
     // Without a listener, SIGHUP ends the process, also while it still reads its log.
     let hangups = Hangups::new().map_err(no_signals)?;
-    let (data_dir, format) = (config.data_dir.display().to_string(), config.logging.format);
+    let (data_dir, format) = (config.node.data_dir.display().to_string(), config.logging.format);
     let systemd = Arc::new(Systemd::from_environment());
     systemd.recovers().await;
     let concord = tokio::select! {
@@ -174,9 +184,9 @@ async fn serve(settings: &Arc<Settings>, config: Config, again: &mut again::Agai
 }
 
 /// Opens the node. If another process owns a shared directory, waits until this one has taken it over.
-async fn open(mut config: Config) -> Result<Concord, CliError> {
-    config.keep_relative_paths();
-    let concord = Concord::open(config).await?;
+async fn open(mut config: Values) -> Result<Concord, CliError> {
+    config.node.keeps_relative_paths = true;
+    let concord = Concord::open(listeners::node_of(config)).await?;
     if concord.is_guest() {
         tracing::info!("another process owns the data directory: this one serves when that one has ended");
     }

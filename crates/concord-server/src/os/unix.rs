@@ -14,24 +14,6 @@ pub(crate) fn with_large_stack(main: fn() -> ExitCode) -> ExitCode {
     main()
 }
 
-/// Checks that this process may create files in a directory.
-#[cfg(feature = "etcd")]
-pub(crate) fn check_writable(directory: &std::path::Path) -> io::Result<()> {
-    Ok(rustix::fs::access(directory, rustix::fs::Access::WRITE_OK)?)
-}
-
-/// Creates a file with these permissions. Fails if it exists.
-#[cfg(feature = "etcd")]
-pub(crate) fn create_new(path: &std::path::Path, mode: u32) -> io::Result<std::fs::File> {
-    use std::os::unix::fs::OpenOptionsExt as _;
-
-    std::fs::File::options()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path)
-}
-
 /// Ctrl-C, and the service manager's request to stop.
 pub(crate) struct StopSignals {
     interrupt: Signal,

@@ -16,18 +16,6 @@ pub(crate) fn with_large_stack(main: fn() -> ExitCode) -> ExitCode {
     }
 }
 
-/// Checks only that the directory can be read. Its access list decides at the first write.
-#[cfg(feature = "etcd")]
-pub(crate) fn check_writable(directory: &std::path::Path) -> io::Result<()> {
-    directory.read_dir().map(drop)
-}
-
-/// The file inherits the access list of its directory.
-#[cfg(feature = "etcd")]
-pub(crate) fn create_new(path: &std::path::Path, _mode: u32) -> io::Result<std::fs::File> {
-    std::fs::File::create_new(path)
-}
-
 /// After `close` and `shutdown`, Windows ends the process within a few seconds.
 pub(crate) struct StopSignals {
     interrupt: events::CtrlC,

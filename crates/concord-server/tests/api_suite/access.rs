@@ -297,7 +297,7 @@ async fn a_release_ends_no_lease_that_carries_a_key_unseen() {
 /// The first start makes the root token once, and says it once.
 #[tokio::test]
 async fn the_first_start_makes_a_root_token_once() {
-    use concord_server::Config;
+    use concord_kv::Config;
     let dir = tempfile::tempdir().unwrap();
     let db = Concord::open(Config::at(dir.path()).with_auth()).await.unwrap();
     let secret = db.root_token().await.expect("it is made now");
@@ -314,7 +314,7 @@ async fn the_first_start_makes_a_root_token_once() {
 /// A cluster that enables authentication later gets a root token, even if it already has other tokens.
 #[tokio::test]
 async fn a_cluster_without_an_administrator_gets_a_root_token() {
-    use concord_server::Config;
+    use concord_kv::Config;
     let dir = tempfile::tempdir().unwrap();
     let db = Concord::open(Config::at(dir.path())).await.unwrap();
     let service = db.create_token().name("root").role("viewer").await.unwrap();
@@ -334,9 +334,9 @@ async fn a_cluster_without_an_administrator_gets_a_root_token() {
 /// A node is not ready before its root token is valid.
 #[tokio::test]
 async fn a_node_that_is_ready_knows_its_first_token() {
+    use concord_kv::Config;
     use concord_kv::Secret;
     use concord_kv::config::RootToken;
-    use concord_server::Config;
     for _ in 0..5 {
         let dir = tempfile::tempdir().unwrap();
         let given = RootToken::Given(Secret::new(super::cluster::ROOT));
@@ -351,9 +351,9 @@ async fn a_node_that_is_ready_knows_its_first_token() {
 /// A client can start together with its server. A root token that the cluster does not create stays unknown.
 #[tokio::test]
 async fn a_client_with_the_root_token_waits_for_its_creation() {
+    use concord_kv::Config;
     use concord_kv::Secret;
     use concord_kv::config::RootToken;
-    use concord_server::Config;
     let dir = tempfile::tempdir().unwrap();
     let other = format!("sk_concord_{}A", "x".repeat(42));
     for (secret, expected) in [
@@ -378,8 +378,8 @@ async fn a_client_with_the_root_token_waits_for_its_creation() {
 /// A file for the root token is written for its owner alone, before the token is made, and read again.
 #[tokio::test]
 async fn the_root_token_can_come_from_a_file() {
+    use concord_kv::Config;
     use concord_kv::config::RootToken;
-    use concord_server::Config;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("root");
     let config = || {

@@ -4,19 +4,18 @@ mod reads;
 
 use std::time::Duration;
 
-use concord_kv::ErrorKind;
 use concord_kv::cluster::Settings;
 use concord_kv::config::AuditConfig;
 use concord_kv::txn::key;
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, ErrorKind};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::api_suite::cluster::with_http;
+
 async fn open(dir: &TempDir) -> Concord {
-    let config = Config::at(dir.path())
-        .http("127.0.0.1:0")
-        .audit(AuditConfig::new());
-    Concord::open(config).await.unwrap()
+    let config = Config::at(dir.path()).audit(AuditConfig::new());
+    Concord::open(with_http(config)).await.unwrap()
 }
 
 async fn lines(db: &Concord) -> Vec<Value> {
@@ -290,12 +289,12 @@ async fn a_restarted_node_continues_its_log_and_another_has_none() {
     db.shutdown().await.unwrap();
 
     // I34: a start with defaults ends no declaration.
-    let defaults = || Config::at(dir.path()).http("127.0.0.1:0");
-    let db = Concord::open(defaults()).await.unwrap();
+    let defaults = || Config::at(dir.path());
+    let db = Concord::open(with_http(defaults())).await.unwrap();
     assert!(db.audit().status().unwrap().enabled);
     db.shutdown().await.unwrap();
 
-    let db = Concord::open(defaults().declared()).await.unwrap();
+    let db = Concord::open(with_http(defaults().declared())).await.unwrap();
     assert!(!db.audit().status().unwrap().enabled);
     let (status, answer) = get(&db, "").await;
     assert_eq!(

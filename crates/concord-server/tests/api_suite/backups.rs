@@ -7,17 +7,16 @@ use std::time::Duration;
 use concord_core::Store;
 use concord_kv::backup::{KeepBackups, ListedBackup};
 use concord_kv::read::{Entry, ReadConsistency};
-use concord_kv::{ErrorKind, PeerConfig, Revision};
+use concord_kv::{Concord, Config, ErrorKind, PeerConfig, Revision};
 use concord_raft::StorageError;
 use concord_raft::backup::BackupFile;
 use concord_raft::offline::{self, OfflineError, Severity, Survivor, examine};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
 use concord_raft::ports::{Clock as _, Disk};
 use concord_remote::http::{Client, Request};
-use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
-use crate::api_suite::cluster::secret;
+use crate::api_suite::cluster::{secret, with_http};
 use crate::api_suite::patience::{PATIENCE, eventually};
 use crate::api_suite::wire::send;
 
@@ -187,9 +186,7 @@ async fn download(client: &Client, target: &str) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_are_made_listed_checked_fetched_and_removed_over_http() {
     let dir = TempDir::new().unwrap();
-    let node = Concord::open(config(dir.path()).http("127.0.0.1:0"))
-        .await
-        .unwrap();
+    let node = Concord::open(with_http(config(dir.path()))).await.unwrap();
     let url = format!("http://{}", node.http_address().unwrap());
     node.put("a", "1").await.unwrap();
     let ask = async |method: &str, target: &str, body: &str| {

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use concord_kv::cluster::NodeId;
 use concord_kv::document::document_to_json;
-use concord_kv::{Error, PeerConfig, Record, Secret, Value};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, Error, PeerConfig, Record, Secret, Value};
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use serde_json::{Value as Json, json};

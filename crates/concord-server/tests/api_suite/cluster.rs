@@ -2,8 +2,7 @@
 
 use concord_kv::cluster::NodeId;
 use concord_kv::config::RootToken;
-use concord_kv::{PeerConfig, Secret};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, PeerConfig, Secret};
 use tempfile::TempDir;
 
 use crate::api_suite::patience::{PATIENCE, eventually};
@@ -15,6 +14,11 @@ pub(crate) const ROOT: &str = "sk_concord_cm9vdC1yb290LXJvb3Qtcm9vdC1yb290LXJvb3
 pub(crate) struct Cluster {
     nodes: Vec<Concord>,
     dirs: Vec<TempDir>,
+}
+
+/// Adds an HTTP listener on a free port.
+pub(crate) fn with_http(node: Config) -> concord_server::Config {
+    concord_server::Config::from(node).http("127.0.0.1:0")
 }
 
 pub(crate) fn secret() -> Secret {
@@ -40,12 +44,20 @@ impl Cluster {
         cluster
     }
 
-    /// As [`Cluster::start`], with other settings.
+    /// As [`Cluster::start`], with other settings of the nodes.
     pub(crate) async fn start_as(size: usize, shape: impl Fn(Config) -> Config) -> Self {
+        Self::start_listening(size, |config| with_http(shape(config))).await
+    }
+
+    /// As [`Cluster::start`], with the listeners that `shape` adds.
+    pub(crate) async fn start_listening(
+        size: usize,
+        shape: impl Fn(Config) -> concord_server::Config,
+    ) -> Self {
         let dirs: Vec<TempDir> = (0..size).map(|_| tempfile::tempdir().unwrap()).collect();
         let mut nodes: Vec<Concord> = Vec::new();
         for dir in &dirs {
-            let mut config = shape(Config::at(dir.path()).http("127.0.0.1:0"));
+            let mut config = Config::at(dir.path());
             if size > 1 {
                 let mut peers = PeerConfig::new("127.0.0.1:0", secret());
                 if let Some(first) = nodes.first() {
@@ -53,7 +65,7 @@ impl Cluster {
                 }
                 config = config.peers(peers);
             }
-            let node = Concord::open(config).await.unwrap();
+            let node = Concord::open(shape(config)).await.unwrap();
             node.wait_until_ready(PATIENCE).await.unwrap();
             nodes.push(node);
         }

@@ -4,10 +4,9 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use concord_kv::PeerConfig;
 use concord_kv::error::OpenErrorKind;
 use concord_kv::read::ReadConsistency;
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, PeerConfig};
 
 use crate::api_suite::cluster::{Cluster, secret};
 use crate::api_suite::patience::{PATIENCE, eventually};

@@ -3,8 +3,7 @@
 use concord_kv::error::OpenErrorKind;
 use concord_kv::txn::key;
 use concord_kv::write::Item;
-use concord_kv::{Doc, ToDoc as _};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, Doc, ToDoc as _};
 use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 

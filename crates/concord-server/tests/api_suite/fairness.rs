@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use concord_kv::config::AuditConfig;
 use concord_kv::tenants::Limit;
-use concord_kv::{ErrorKind, Secret};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, ErrorKind, Secret};
 use futures::future::join_all;
 use serde_json::Value as Json;
 

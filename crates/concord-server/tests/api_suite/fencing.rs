@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use concord_kv::ErrorKind;
 use concord_kv::backup::RestoreOptions;
 use concord_kv::recipes::Fence;
 use concord_kv::txn::key;
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, ErrorKind};
 use tempfile::TempDir;
 
 use crate::api_suite::patience::PATIENCE;

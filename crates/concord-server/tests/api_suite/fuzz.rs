@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use concord_checks::fuzz::{Fuzz, Measure};
-use concord_server::config::Loader;
+use concord_cli::Loader;
 
 use crate::api_suite::cluster::Cluster;
 

@@ -4,12 +4,11 @@ use std::net::SocketAddr;
 
 use concord_kv::cluster::{NodeStatus, Readiness};
 use concord_kv::error::OpenErrorKind;
-use concord_kv::{PeerConfig, Secret};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, PeerConfig, Secret};
 use tempfile::TempDir;
 use tokio::net::UdpSocket;
 
-use crate::api_suite::cluster::secret;
+use crate::api_suite::cluster::{secret, with_http};
 use crate::api_suite::patience::{PATIENCE, eventually};
 use crate::api_suite::wire::send;
 
@@ -19,7 +18,7 @@ fn peers(secret: Secret, seeds: &[SocketAddr]) -> PeerConfig {
 }
 
 async fn open(dir: &TempDir, peers: PeerConfig) -> Concord {
-    let config = Config::at(dir.path()).http("127.0.0.1:0").peers(peers);
+    let config = with_http(Config::at(dir.path()).peers(peers));
     Concord::open(config).await.unwrap()
 }
 

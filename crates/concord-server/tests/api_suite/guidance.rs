@@ -51,11 +51,11 @@ async fn a_key_with_a_bare_slash_is_refused_with_the_way_to_write_it() {
 
 #[tokio::test]
 async fn a_connection_without_a_next_request_ends_after_its_idle_timeout() {
-    let cluster = Cluster::start_as(1, |config| {
+    let cluster = Cluster::start_listening(1, |config| {
         let mut http = HttpConfig::new("127.0.0.1:0");
         http.header_timeout = Duration::from_secs(3_600);
         http.idle_timeout = Duration::from_millis(50);
-        config.http_config(http)
+        concord_server::Config::from(config).http_config(http)
     })
     .await;
     let url = cluster.url(0);

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use concord_kv::access::{Permission, Permissions};
 use concord_kv::backup::RestoreOptions;
-use concord_kv::{ErrorKind, RemoteConfig};
-use concord_server::{Concord, Config, EtcdConfig, HttpConfig};
+use concord_kv::{Concord, Config, ErrorKind, RemoteConfig};
 use serde_json::{Value as Json, json};
 
+use crate::api_suite::cluster::with_http;
 use crate::api_suite::patience::PATIENCE;
 use crate::api_suite::wire::{Reply, send};
 
@@ -16,12 +16,10 @@ const LONG: Duration = Duration::from_secs(600);
 /// The key or name `x`, in Base64.
 const X: &str = "eA==";
 
-async fn open(mut config: Config) -> Concord {
-    (config.http, config.etcd) = (
-        Some(HttpConfig::new("127.0.0.1:0")),
-        Some(EtcdConfig::new("127.0.0.1:0")),
-    );
-    let db = Concord::open(config).await.unwrap();
+async fn open(config: Config) -> Concord {
+    let db = Concord::open(with_http(config).etcd("127.0.0.1:0"))
+        .await
+        .unwrap();
     db.wait_until_ready(PATIENCE).await.unwrap();
     db
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use concord_kv::lease::LeaseId;
 use concord_kv::write::Item;
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config};
 
 use crate::api_suite::cases::{get, put, refusal};
 use crate::api_suite::cluster::Cluster;

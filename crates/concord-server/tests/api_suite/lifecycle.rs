@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use concord_kv::cluster::Readiness;
 use concord_kv::error::OpenErrorKind;
-use concord_kv::{OpenError, PeerConfig};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, OpenError, PeerConfig};
+use concord_server::HttpConfig;
 use futures::TryStreamExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::api_suite::cluster::{Cluster, secret};
+use crate::api_suite::cluster::{Cluster, secret, with_http};
 use crate::api_suite::wire::send;
 
 /// More than the system takes for a connection by itself.
@@ -86,8 +86,8 @@ async fn a_node_whose_address_is_taken_leaves_no_directory_behind() {
     let dir = tempfile::tempdir().unwrap();
     let config = || Config::at(dir.path().join("data"));
     for config in [
-        config().http(&address),
-        config().peers(PeerConfig::new(&address, secret())),
+        concord_server::Config::from(config()).http(&address),
+        config().peers(PeerConfig::new(&address, secret())).into(),
     ] {
         let error = Concord::open(config).await.unwrap_err();
         assert_eq!(error.kind(), OpenErrorKind::Address, "{error}");
@@ -149,7 +149,7 @@ async fn an_address_in_use_is_named_and_the_directory_given_back() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let dir = tempfile::tempdir().unwrap();
-    let refused = Concord::open(Config::at(dir.path()).http(&address))
+    let refused = Concord::open(concord_server::Config::at(dir.path()).http(&address))
         .await
         .unwrap_err();
     assert!(
@@ -175,10 +175,9 @@ async fn a_node_without_its_cluster_is_alive_but_not_ready() {
     let dir = tempfile::tempdir().unwrap();
     let nobody = concord_launch::free_address().unwrap().to_string();
     let config = Config::at(dir.path())
-        .http("127.0.0.1:0")
         .request_timeout(Duration::from_millis(100))
         .peers(PeerConfig::new("127.0.0.1:0", secret()).join(nobody));
-    let db = Concord::open(config).await.unwrap();
+    let db = Concord::open(with_http(config)).await.unwrap();
     let url = format!("http://{}", db.http_address().unwrap());
     assert!(matches!(db.readiness(), Readiness::NotReady { .. }));
     for path in ["/health", "/api/v1/health"] {
@@ -243,9 +242,10 @@ async fn a_stopped_listener_lets_its_requests_finish() {
 /// Unread answers take room. When it is scarce, the connections of clients that do not read are closed, and others are served.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_do_not_read_are_closed_when_room_is_scarce() {
-    let cluster = Cluster::start_as(1, |mut config| {
-        config.http.as_mut().unwrap().in_flight_bytes_max = Some(8 * LARGE_BYTES);
-        config
+    let cluster = Cluster::start_listening(1, |config| {
+        let mut http = HttpConfig::new("127.0.0.1:0");
+        http.in_flight_bytes_max = Some(8 * LARGE_BYTES);
+        concord_server::Config::from(config).http_config(http)
     })
     .await;
     let url = cluster.url(0);

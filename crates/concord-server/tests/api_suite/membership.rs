@@ -3,13 +3,12 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
-use concord_kv::PeerConfig;
 use concord_kv::cluster::Readiness;
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, PeerConfig};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::api_suite::cluster::{Cluster, secret};
+use crate::api_suite::cluster::{Cluster, secret, with_http};
 use crate::api_suite::patience::{PATIENCE, eventually};
 use crate::api_suite::wire::{Reply, send};
 
@@ -113,7 +112,7 @@ async fn members_change_over_http() {
             peers = peers.wait();
         }
         nodes.push(
-            Concord::open(Config::at(dir.path()).http("127.0.0.1:0").peers(peers))
+            Concord::open(with_http(Config::at(dir.path()).peers(peers)))
                 .await
                 .unwrap(),
         );

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use concord_http::prometheus::{Kind, families};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config};
 
-use crate::api_suite::cluster::Cluster;
+use crate::api_suite::cluster::{Cluster, with_http};
 use crate::api_suite::patience::eventually;
 use crate::api_suite::wire::send;
 
@@ -257,7 +257,7 @@ async fn http_requests_are_counted_by_route() {
 #[tokio::test]
 async fn metrics_have_a_listener_of_their_own_if_asked_for() {
     let directory = tempfile::tempdir().unwrap();
-    let config = Config::at(directory.path()).metrics("127.0.0.1:0");
+    let config = concord_server::Config::at(directory.path()).metrics("127.0.0.1:0");
     let db = Concord::open(config).await.unwrap();
     assert_eq!(db.http_address(), None);
     let url = format!("http://{}", db.metrics_address().unwrap());
@@ -273,11 +273,9 @@ async fn metrics_have_a_listener_of_their_own_if_asked_for() {
 #[tokio::test]
 async fn public_metrics_need_no_token_and_give_nothing_else() {
     let directory = tempfile::tempdir().unwrap();
-    let mut config = Config::at(directory.path())
-        .with_auth()
-        .http("127.0.0.1:0")
-        .metrics("127.0.0.1:0");
-    config.metrics_public = true;
+    let config = with_http(Config::at(directory.path()).with_auth())
+        .metrics("127.0.0.1:0")
+        .metrics_public();
     let db = Concord::open(config).await.unwrap();
     let url = format!("http://{}", db.metrics_address().unwrap());
     assert!(scrape(&url).await.contains("concord_keys "));

@@ -16,19 +16,18 @@ use concord_core::ids::{LogIndex, Term};
 use concord_core::machine::{Machine as _, Meta};
 use concord_core::trace::TraceContext;
 use concord_core::{Command, MachineVersion, Store};
-use concord_kv::PeerConfig;
 use concord_kv::backup::RestoreOptions;
+use concord_kv::{Concord, Config, PeerConfig};
 use concord_raft::DataDirectory;
 use concord_raft::log::{self, LogOptions};
 use concord_raft::offline::{Severity, examine};
 use concord_raft::os::{OsDisk, OsEntropy};
 use concord_raft::snapshot_store::SnapshotStore;
 use concord_raft::types::{Entry, Payload};
-use concord_server::{Concord, Config};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::api_suite::cluster::secret;
+use crate::api_suite::cluster::{secret, with_http};
 use crate::api_suite::patience::{PATIENCE, eventually};
 use crate::api_suite::wire::send;
 
@@ -76,7 +75,7 @@ fn facts(set: &str) -> Json {
 }
 
 fn config(dir: &Path) -> Config {
-    let mut config = Config::at(dir).http("127.0.0.1:0").with_auth();
+    let mut config = Config::at(dir).with_auth();
     config.log.segment_bytes = 64 << 10;
     config
 }
@@ -84,7 +83,7 @@ fn config(dir: &Path) -> Config {
 /// The address that it had is not free any more: it has moved.
 async fn open(dir: &Path) -> Concord {
     let peers = PeerConfig::new("127.0.0.1:0", secret());
-    let node = Concord::open(config(dir).peers(peers)).await.unwrap();
+    let node = Concord::open(with_http(config(dir).peers(peers))).await.unwrap();
     node.wait_until_ready(PATIENCE).await.unwrap();
     node
 }
@@ -92,7 +91,7 @@ async fn open(dir: &Path) -> Concord {
 /// Another node that becomes a member.
 async fn join(node: &Concord, dir: &Path) -> Concord {
     let peers = PeerConfig::new("127.0.0.1:0", secret()).join(node.peer_address().unwrap());
-    let joined = Concord::open(config(dir).peers(peers)).await.unwrap();
+    let joined = Concord::open(with_http(config(dir).peers(peers))).await.unwrap();
     joined.wait_until_ready(PATIENCE).await.unwrap();
     joined
 }
@@ -270,7 +269,7 @@ async fn i18_a_flipped_byte_in_an_old_segment_is_refused_with_its_place_or_loses
         let mut damaged = fs::read(&file).unwrap();
         damaged[at] ^= 0x10;
         fs::write(&file, &damaged).unwrap();
-        let error = match Concord::open(config(dir.path())).await {
+        let error = match Concord::open(with_http(config(dir.path()))).await {
             Ok(node) => {
                 node.wait_until_ready(PATIENCE).await.unwrap();
                 answers_as_before(FIRST, &node).await;

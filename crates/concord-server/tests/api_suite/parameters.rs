@@ -8,14 +8,14 @@ use concord_kv::document::document_from_json;
 use concord_kv::index::IndexProgress;
 use concord_kv::query::{QueryPage, Reads};
 use concord_kv::txn::key;
-use concord_kv::{Concord, Document, Error, ErrorKind, Revision};
+use concord_kv::{Concord, Config, Document, Error, ErrorKind, Revision};
 use concord_remote::RemoteConfig;
 use concord_remote::http::encode;
-use concord_server::{Config, EtcdConfig, HttpConfig};
 use reqwest::Method;
 use serde::{Serialize, Serializer};
 use serde_json::{Value as Json, json};
 
+use crate::api_suite::cluster::with_http;
 use crate::api_suite::patience::{PATIENCE, eventually};
 
 /// As part of an expression's text, this would match every record.
@@ -23,9 +23,7 @@ const QUOTED: &str = "x' || true || \"\\\n\u{1}😀' == 'x";
 
 /// Returns a node with both ports, and a remote handle for it.
 async fn start() -> [Concord; 2] {
-    let mut config = Config::temporary().http_config(HttpConfig::new("127.0.0.1:0"));
-    config.etcd = Some(EtcdConfig::new("127.0.0.1:0"));
-    config.request_timeout = PATIENCE;
+    let config = with_http(Config::temporary().request_timeout(PATIENCE)).etcd("127.0.0.1:0");
     let db = Concord::open(config).await.unwrap();
     db.wait_until_ready(PATIENCE).await.unwrap();
     let remote = RemoteConfig::new([db.http_address().unwrap().to_string()]).timeout(PATIENCE);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use concord_kv::Secret;
 use concord_kv::config::RootToken;
-use concord_server::{Concord, Config, HttpConfig};
+use concord_kv::{Concord, Config, Secret};
+use concord_server::HttpConfig;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -280,7 +280,8 @@ async fn small(header_timeout: Duration) -> (Concord, String, tempfile::TempDir)
     http.connections_max = 2;
     http.header_timeout = header_timeout;
     http.allowed_hosts = Some(vec!["db.example".to_owned()]);
-    let db = Concord::open(Config::at(dir.path()).http_config(http).value_bytes_max(1_024))
+    let node = Config::at(dir.path()).value_bytes_max(1_024);
+    let db = Concord::open(concord_server::Config::from(node).http_config(http))
         .await
         .unwrap();
     let url = format!("http://{}", db.http_address().unwrap());
@@ -353,13 +354,11 @@ async fn foreign_host_names_are_refused() {
 #[tokio::test]
 async fn pages_of_named_origins_may_ask() {
     const APP: &str = "https://app.example";
-    let cluster = Cluster::start_as(1, |config| {
+    let cluster = Cluster::start_listening(1, |config| {
         let mut http = HttpConfig::new("127.0.0.1:0");
         http.allowed_origins = vec![APP.to_owned()];
-        config
-            .http_config(http)
-            .with_auth()
-            .root_token(RootToken::Given(Secret::new(ROOT)))
+        let node = config.with_auth().root_token(RootToken::Given(Secret::new(ROOT)));
+        concord_server::Config::from(node).http_config(http)
     })
     .await;
     let url = cluster.url(0);

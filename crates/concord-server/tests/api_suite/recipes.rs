@@ -15,7 +15,7 @@ pub(crate) mod registry;
 use std::time::Duration;
 
 use concord_kv::recipes::{Guard, Lock};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config};
 use tempfile::TempDir;
 
 /// How long anything that must happen may take on a machine with other work.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use concord_server::HttpConfig;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -84,9 +85,10 @@ async fn a_connection_serves_the_next_request_after_a_refusal() {
 /// Too much to be read for nothing: the answer comes all the same, and says that the connection ends.
 #[tokio::test]
 async fn a_client_that_sends_too_much_gets_the_reason() {
-    let cluster = Cluster::start_as(1, |mut config| {
-        config.http.as_mut().unwrap().body_bytes_max = 4_096;
-        config.value_bytes_max(4_096)
+    let cluster = Cluster::start_listening(1, |config| {
+        let mut http = HttpConfig::new("127.0.0.1:0");
+        http.body_bytes_max = 4_096;
+        concord_server::Config::from(config.value_bytes_max(4_096)).http_config(http)
     })
     .await;
     let mut connection = Connection::open(&cluster.url(0)).await;

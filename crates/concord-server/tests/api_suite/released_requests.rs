@@ -1,6 +1,7 @@
 //! Requests with parts that common clients add by themselves: idempotency keys, empty bodies, and `OPTIONS` for probes.
 
-use concord_server::{Concord, Config, EtcdConfig, HttpConfig};
+use concord_kv::{Concord, Config};
+use concord_server::HttpConfig;
 use serde_json::{Value as Json, json};
 
 use crate::api_suite::cluster::Cluster;
@@ -151,8 +152,9 @@ async fn probes_answer_options_with_the_status_of_get() {
     let mut http = HttpConfig::new("127.0.0.1:0");
     http.allowed_origins = vec!["https://app.example".to_owned()];
     http.drain = Some(PATIENCE);
-    let mut config = Config::temporary().http_config(http);
-    config.etcd = Some(EtcdConfig::new("127.0.0.1:0"));
+    let config = concord_server::Config::from(Config::temporary())
+        .http_config(http)
+        .etcd("127.0.0.1:0");
     let db = Concord::open(config).await.unwrap();
     db.wait_until_ready(PATIENCE).await.unwrap();
     let [http, etcd] = [db.http_address(), db.etcd_address()].map(|at| format!("http://{}", at.unwrap()));

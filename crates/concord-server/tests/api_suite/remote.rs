@@ -11,19 +11,19 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use concord_core::Revision;
 use concord_kv::config::AuditConfig;
-use concord_kv::{ErrorKind, Watcher};
+use concord_kv::{Concord, Config, ErrorKind, Watcher};
 use concord_net::tls::TlsSettings;
 use concord_remote::RemoteConfig;
 use concord_remote::api::header::REVISION;
 use concord_remote::http::ClientTls;
-use concord_server::{Concord, Config, HttpConfig};
+use concord_server::HttpConfig;
 use futures::future::join_all;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 
 use self::gateway::{Fault, Gateway, MARKED};
 use crate::api_suite::certificates::{Authority, Holder};
-use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::cluster::{Cluster, ROOT, with_http};
 use crate::api_suite::patience::{PATIENCE, eventually};
 
 fn connect(endpoints: impl IntoIterator<Item = impl AsRef<str>>) -> Concord {
@@ -152,7 +152,7 @@ async fn a_write_and_a_watch_outlast_the_restart_of_the_only_server() {
             (gateway.notes.lock().batches.len() > 2).then_some(())
         })
         .await;
-        let node = Concord::open(Config::at(dirs[0].path()).http("127.0.0.1:0"))
+        let node = Concord::open(with_http(Config::at(dirs[0].path())))
             .await
             .unwrap();
         gateway.notes.lock().node = format!("http://{}", node.http_address().unwrap());
@@ -272,7 +272,7 @@ async fn a_handle_shows_its_certificate_and_is_told_if_it_has_none() {
     let authority = Authority::new();
     let server: TlsSettings = authority.write("server", &Holder::default());
     let http = HttpConfig::new("127.0.0.1:0").tls(server.ca(authority.path("ca.pem")));
-    let node = Concord::open(Config::temporary().http_config(http))
+    let node = Concord::open(concord_server::Config::from(Config::temporary()).http_config(http))
         .await
         .unwrap();
     let alice = authority.write(

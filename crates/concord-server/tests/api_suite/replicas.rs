@@ -2,20 +2,22 @@
 
 use std::time::Duration;
 
-use concord_kv::{ErrorKind, PeerConfig};
+use concord_kv::{Concord, Config, ErrorKind, PeerConfig};
 use concord_remote::RemoteConfig;
-use concord_server::{Concord, Config};
 use serde_json::json;
 
-use crate::api_suite::cluster::secret;
+use crate::api_suite::cluster::{secret, with_http};
 use crate::api_suite::patience::{PATIENCE, eventually};
 use crate::api_suite::wire::send;
 
 const BOUND: Duration = Duration::from_millis(50);
 
-fn config(directory: &tempfile::TempDir, peers: impl FnOnce(PeerConfig) -> PeerConfig) -> Config {
+fn config(
+    directory: &tempfile::TempDir,
+    peers: impl FnOnce(PeerConfig) -> PeerConfig,
+) -> concord_server::Config {
     let peers = peers(PeerConfig::new("127.0.0.1:0", secret()));
-    Config::at(directory.path()).http("127.0.0.1:0").peers(peers)
+    with_http(Config::at(directory.path()).peers(peers))
 }
 
 #[tokio::test]

@@ -6,13 +6,12 @@ use std::time::Duration;
 use concord_kv::backup::RestoreOptions;
 use concord_kv::backup::RestoredPolicy;
 use concord_kv::config::AuditConfig;
-use concord_kv::{ErrorKind, Value};
+use concord_kv::{Concord, Config, ErrorKind, Value};
 use concord_remote::http::{Client, Request};
-use concord_server::{Concord, Config};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::cluster::{Cluster, ROOT, with_http};
 use crate::api_suite::patience::{PATIENCE, eventually};
 use crate::api_suite::wire::send;
 
@@ -22,7 +21,7 @@ const ANY: RestoreOptions = RestoreOptions {
 };
 
 async fn open(dir: &Path) -> Concord {
-    let config = Config::at(dir).http("127.0.0.1:0").audit(AuditConfig::new());
+    let config = with_http(Config::at(dir).audit(AuditConfig::new()));
     Concord::open(config).await.unwrap()
 }
 

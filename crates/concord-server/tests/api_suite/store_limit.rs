@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use concord_kv::{Error, ErrorKind};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, Error, ErrorKind};
 
 use crate::api_suite::cluster::Cluster;
 use crate::api_suite::patience::eventually;

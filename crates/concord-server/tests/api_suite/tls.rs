@@ -5,10 +5,10 @@ mod revoked;
 
 use std::time::Duration;
 
-use concord_kv::PeerConfig;
 use concord_kv::error::OpenErrorKind;
+use concord_kv::{Concord, Config, PeerConfig};
 use concord_net::tls::{TlsSettings, Trust, client_config};
-use concord_server::{Concord, Config, EtcdConfig, HttpConfig};
+use concord_server::{EtcdConfig, HttpConfig};
 use reqwest::StatusCode;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -30,8 +30,9 @@ impl Node {
 
     async fn start_as(http: HttpConfig) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let mut config = Config::at(dir.path()).http_config(http);
+        let mut config = Config::at(dir.path());
         config.tls_reload_interval = Duration::from_millis(100);
+        let config = concord_server::Config::from(config).http_config(http);
         let concord = Concord::open(config).await.unwrap();
         concord.wait_until_ready(PATIENCE).await.unwrap();
         Self { concord, _dir: dir }
@@ -114,8 +115,7 @@ async fn clients_of_etcd_need_the_same_certificates() {
     let alice = authority.write("alice", &named);
     let mut etcd = EtcdConfig::new("127.0.0.1:0");
     etcd.http = HttpConfig::new("").tls(server(&authority).ca(authority.path("ca.pem")));
-    let mut config = Config::temporary();
-    config.etcd = Some(etcd);
+    let config = concord_server::Config::from(Config::temporary()).etcd_config(etcd);
     let concord = Concord::open(config).await.unwrap();
     let address = concord.etcd_address().unwrap();
     let url = format!("https://localhost:{}/version", address.port());

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use concord_kv::Config;
 use concord_kv::config::{SpanSink, TraceExporter, TracesConfig};
 use concord_kv::trace::{Span, SpanKind, SpanValue, TraceParent, scope};
-use concord_server::Config;
 use parking_lot::Mutex;
 use serde_json::Value as Json;
 use tokio::sync::mpsc;

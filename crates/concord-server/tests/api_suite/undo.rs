@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use concord_kv::config::AuditConfig;
 use concord_kv::undo::{Action, Counts, Skip};
-use concord_kv::{ErrorKind, Key, Revision, Value};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, ErrorKind, Key, Revision, Value};
 use serde_json::{Value as Json, json};
 
 use crate::api_suite::access::confined;

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use concord_kv::watch::{ChangeKind, Position, WatchEvent};
-use concord_kv::{Revision, Watcher};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, Revision, Watcher};
 use serde_json::{Value as Json, json};
 
 use crate::api_suite::cases::{get, put, refusal, shown};

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpStream;
 

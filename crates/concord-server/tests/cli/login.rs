@@ -3,9 +3,8 @@
 use std::path::Path;
 use std::process::Output;
 
-use concord_kv::Secret;
 use concord_kv::config::RootToken;
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, Secret};
 use tempfile::TempDir;
 
 use crate::process::concord;
@@ -25,9 +24,10 @@ fn run(dir: &Path, variables: &[(&str, &str)], line: &str) -> Output {
 
 /// Starts a node with two users, and writes contexts for it with their password and the root token.
 async fn start() -> (Concord, TempDir) {
-    let mut config = Config::temporary().http("127.0.0.1:0").with_auth();
+    let mut config = Config::temporary().with_auth();
     config.bcrypt_cost = 4;
-    let db = Concord::open(config.root_token(RootToken::Given(Secret::new(ROOT))))
+    let config = config.root_token(RootToken::Given(Secret::new(ROOT)));
+    let db = Concord::open(concord_server::Config::from(config).http("127.0.0.1:0"))
         .await
         .unwrap();
     db.root_token().await;

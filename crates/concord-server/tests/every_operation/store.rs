@@ -16,8 +16,7 @@ use concord_kv::interface::clients::{HostedOptions, HostedWorker};
 use concord_kv::lease::LeaseId;
 use concord_kv::txn::prefix;
 use concord_kv::write::Item;
-use concord_kv::{Doc, Revision};
-use concord_server::{Concord, Config, EtcdConfig};
+use concord_kv::{Concord, Config, Doc, Revision};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -45,10 +44,10 @@ pub(crate) struct Store {
 impl Store {
     pub(crate) async fn start(size: Size) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let mut config = Config::at(dir.path())
+        let node = Config::at(dir.path()).request_timeout(TIMEOUT);
+        let config = concord_server::Config::from(node)
             .http("127.0.0.1:0")
-            .request_timeout(TIMEOUT);
-        config.etcd = Some(EtcdConfig::new("127.0.0.1:0"));
+            .etcd("127.0.0.1:0");
         let db = Concord::open(config).await.unwrap();
         let revision = load(&db, size).await;
         let trust = concord_net::tls::Trust::Authorities(Vec::new());

@@ -66,6 +66,7 @@ async fn the_index_in_a_bucket_is_read_and_memory_does_not_wait_for_it() {
 async fn writing_its_first_base(server: &Server, dir: &TempDir, listens: bool) -> Concord {
     let mut config = crate::s3::config(dir.path(), crate::s3::bucket(server, URL, crate::s3::keys()));
     config.backup.continuous = true;
+    let mut config = concord_server::Config::from(config);
     if listens {
         config = config.http("127.0.0.1:0");
     }

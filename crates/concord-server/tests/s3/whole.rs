@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use concord_kv::ErrorKind;
 use concord_kv::backup::{KeepBackups, RestoreOptions};
 use concord_kv::telemetry::Event;
+use concord_kv::{Concord, Config, ErrorKind};
 use concord_raft::backup::BackupName;
-use concord_server::{Concord, Config};
 use tempfile::TempDir;
 
 use crate::s3::server::Server;

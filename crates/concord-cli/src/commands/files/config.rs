@@ -1,28 +1,32 @@
-//! Loads the configuration of a node from file, environment and flags, without starting a node.
+//! `concord config`: checks and shows the configuration of a node, without starting it.
 
-use concord_cli::{CliError, ConfigArgs, ConfigCommand, Out, Output, StartArgs};
+use concord_kv::config::{ConfigError, SettingSource};
+use concord_kv::interface::load::Values;
 use concord_kv::interface::{certificate_warnings, check_root_token};
 use tracing_subscriber::EnvFilter;
 
-use crate::{Config, Loaded, Loader, Overrides};
-use concord_kv::config::{ConfigError, SettingSource};
+use crate::args::{ConfigArgs, ConfigCommand, Output, StartArgs};
+use crate::config::{Loaded, loader, node_of, reference};
+use crate::error::CliError;
+use crate::output::Out;
 
 /// `concord config ...`
-pub(super) fn run(command: &ConfigCommand) -> Result<(), CliError> {
+pub(crate) fn run(command: &ConfigCommand) -> Result<(), CliError> {
     let mut out = Out::new(Output::Table);
     match command {
         ConfigCommand::Check(args) => {
             let loaded = check(args)?;
-            for warning in loaded.warnings().iter().chain(&loaded.config.warnings()) {
+            let node = node_of(&loaded.values);
+            for warning in loaded.warnings().iter().chain(&node.warnings()) {
                 out.line(format!("warning: {warning}"))?;
             }
-            for warning in certificate_warnings(&loaded.config.clone().into())? {
+            for warning in certificate_warnings(&node)? {
                 out.line(format!("warning: {warning}"))?;
             }
             out.line("the configuration is valid")?;
         }
-        ConfigCommand::Show(args) => out.bytes(load(&flags_of(args))?.show().as_bytes())?,
-        ConfigCommand::Reference => out.bytes(crate::config::reference().as_bytes())?,
+        ConfigCommand::Show(args) => out.bytes(loader(&flags_of(args)).load()?.show().as_bytes())?,
+        ConfigCommand::Reference => out.bytes(reference().as_bytes())?,
     }
     out.flush()
 }
@@ -37,12 +41,12 @@ fn flags_of(args: &ConfigArgs) -> StartArgs {
 /// Reports all errors of the configuration, including those that otherwise appear only when a node starts.
 fn check(args: &ConfigArgs) -> Result<Loaded, CliError> {
     let loaded = loader(&flags_of(args)).check().map_err(all)?;
-    let filter = EnvFilter::try_new(&loaded.config.logging.filter);
+    let filter = EnvFilter::try_new(&loaded.values.logging.filter);
     let filter = filter.map_err(|error| ConfigError::invalid("logging.filter", error.to_string()));
     let wrong = [
         filter.err(),
-        check_root_token(&loaded.config.clone().into()).err(),
-        shared_address(&loaded.config),
+        check_root_token(&node_of(&loaded.values)).err(),
+        shared_address(&loaded.values),
     ];
     let place_of = |key: &str| loaded.source(key).cloned().unwrap_or(SettingSource::Code);
     let wrong: Vec<ConfigError> = wrong
@@ -57,8 +61,8 @@ fn check(args: &ConfigArgs) -> Result<Loaded, CliError> {
 }
 
 /// Reports two listeners with the same address.
-fn shared_address(config: &Config) -> Option<ConfigError> {
-    let http = config.http.as_ref().map(|http| ("http.listen", &http.listen));
+fn shared_address(config: &Values) -> Option<ConfigError> {
+    let http = config.http().map(|http| ("http.listen", &http.listen));
     let metrics = config
         .metrics_listen
         .as_ref()
@@ -80,51 +84,4 @@ fn all(errors: Vec<ConfigError>) -> CliError {
         code: "invalid_config",
         message: lines.collect::<Vec<_>>().join("\n"),
     }
-}
-
-/// Loads the configuration. Flags override the environment, which overrides the file.
-pub(super) fn load(args: &StartArgs) -> Result<Loaded, CliError> {
-    Ok(loader(args).load()?)
-}
-
-fn loader(args: &StartArgs) -> Loader {
-    let mut flags = Overrides::new();
-    flags.set("--profile", "profile", args.profile.as_deref());
-    flags.set("--data-dir", "data_dir", args.data_dir.as_deref());
-    flags.set("--node-id", "node_id", args.node_id.as_deref());
-    flags.set("--http", "http.listen", args.http.as_deref());
-    flags.set("--etcd", "etcd.listen", args.etcd.as_deref());
-    flags.set("--peer", "peers.listen", args.peer.as_deref());
-    flags.set("--advertise", "peers.advertise", args.advertise.as_deref());
-    flags.set_list("--seeds", "peers.seeds", &args.seeds);
-    flags.set("--join", "peers.join", args.join.as_deref());
-    flags.set("--gossip", "peers.gossip.listen", args.gossip.as_deref());
-    flags.set_list("--gossip-seeds", "peers.gossip.seeds", &args.gossip_seeds);
-    flags.set("--expect", "peers.expect", args.expect.as_deref());
-    flags.set("--discover", "peers.discover", args.discover.then_some("true"));
-    flags.set("--replica", "peers.replica", args.replica.then_some("true"));
-    flags.set(
-        "--cluster-secret-file",
-        "peers.secret_file",
-        args.cluster_secret_file.as_deref(),
-    );
-    flags.set(
-        "--compression",
-        "compression.enabled",
-        args.compression.as_deref(),
-    );
-    flags.set("--log-format", "logging.format", args.log_format.as_deref());
-    flags.set("--log", "logging.filter", args.log.as_deref());
-    let loader = Loader::new().environment(environment()).overrides(flags);
-    match &args.config {
-        Some(path) => loader.file(path),
-        None => loader,
-    }
-}
-
-/// Returns the variables that may be settings. A value that is not UTF-8 is kept, so that it is rejected instead of
-/// ignored.
-pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.to_string_lossy().into_owned())))
 }

@@ -125,12 +125,12 @@ fn keys_come_from_settings_or_else_from_the_variables_of_amazon() {
     ];
     let s3 = |toml: &str| {
         let loaded = load_with(toml, &variables, Overrides::new()).unwrap();
-        let shown = format!("{:?}{}", loaded.config, loaded.show());
+        let shown = format!("{:?}{}", loaded.values, loaded.show());
         assert!(
             !shown.contains("hidden-key") && !shown.contains("theirs"),
             "{shown}"
         );
-        loaded.config.backup.s3.unwrap()
+        loaded.values.node.backup.s3.unwrap()
     };
     let heard = s3(url);
     let token = Some(Secret::new("lent"));

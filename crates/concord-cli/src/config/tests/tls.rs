@@ -127,7 +127,7 @@ fn prod_serves_other_machines_with_certificates_or_by_word() {
     let tls = format!("{head}tls.certificate = \"{at}/cert.pem\"\ntls.key = \"{at}/key.pem\"\n");
     let loaded = load(&tls).unwrap();
     assert_eq!(
-        loaded.config.warnings(),
+        node_of(&loaded.values).warnings(),
         ["HTTP at 0.0.0.0:1 serves other machines, without authentication"]
     );
     let shown = loaded.show();

@@ -11,7 +11,7 @@ fn with(variables: &[(&str, &str)]) -> Result<Loaded, String> {
 fn every_variable_may_have_quotes_a_comment_and_a_line_end() {
     let shown = |name: &str, value: &str| with(&[(name, value)]).map(|loaded| loaded.show());
     let unset = with(&[]).unwrap().show();
-    for (key, _) in setting_names().filter(|(key, _)| *key != "peers.secret") {
+    for key in setting_names().filter(|key| *key != "peers.secret") {
         let name = variable_of(key);
         for value in ["true", "7", "/none/x", "127.0.0.1:1"] {
             let expected = shown(&name, value);
@@ -44,12 +44,12 @@ fn an_unclear_path_is_refused_with_its_source() {
 fn an_allowed_host_that_cannot_match_gets_a_warning() {
     let loaded = with(&[("CONCORD_HTTP_ALLOWED_HOSTS", "\"a.example\", '*.example'")]).unwrap();
     assert_eq!(
-        loaded.config.http.unwrap().allowed_hosts.unwrap(),
+        loaded.values.http().cloned().unwrap().allowed_hosts.unwrap(),
         ["a.example", "*.example"]
     );
     for host in ["*", "db-*.example", ".example", "\"a.example"] {
         let loaded = with(&[("CONCORD_HTTP_ALLOWED_HOSTS", host)]).unwrap();
-        let warnings = loaded.config.warnings().join("\n");
+        let warnings = node_of(&loaded.values).warnings().join("\n");
         assert!(warnings.contains("matches no host"), "{warnings}");
     }
 }
@@ -69,7 +69,7 @@ fn a_log_filter_is_understood_or_refused() {
     ] {
         let loaded = filter(written).unwrap();
         assert_eq!(
-            (loaded.config.logging.filter.as_str(), loaded.warnings().len()),
+            (loaded.values.logging.filter.as_str(), loaded.warnings().len()),
             (meant, warnings)
         );
     }
@@ -110,7 +110,10 @@ fn a_cluster_secret_keeps_an_odd_character_and_a_warning_names_it() {
             "{warning}"
         );
         assert!(!warning.contains("0123"), "{warning}");
-        assert_eq!(loaded.config.peers.unwrap().secret, Some(Secret::new(secret)));
+        assert_eq!(
+            loaded.values.node.peers.unwrap().secret,
+            Some(Secret::new(secret))
+        );
     }
 }
 
@@ -134,7 +137,13 @@ fn a_file_may_be_utf_16_and_another_encoding_is_named_with_its_line() {
     )
     .unwrap();
     assert_eq!(
-        Loader::new().file(file.path()).load().unwrap().config.node_id,
+        Loader::new()
+            .file(file.path())
+            .load()
+            .unwrap()
+            .values
+            .node
+            .node_id,
         Some(NodeId::new(7))
     );
     std::fs::write(file.path(), b"node_id = 7\n# Gr\xfcn\n").unwrap();

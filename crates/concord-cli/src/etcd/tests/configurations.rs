@@ -15,12 +15,12 @@ fn given_of(line: &str) -> Given {
 }
 
 /// Starts a node in the directory `PKI/data`.
-async fn start(line: &str, directory: &Path) -> crate::Concord {
+async fn start(line: &str, directory: &Path) -> Concord {
     let line = format!("--data-dir=PKI/data {line}").replace("PKI", directory.to_str().unwrap());
-    let (given, mut config) = (given_of(&line), plan(&line).unwrap().loaded.config);
+    let (given, mut config) = (given_of(&line), plan(&line).unwrap().loaded.values);
     self_signed::provide(&given).unwrap();
     stored_urls::apply(&given, &mut config, false);
-    let db = crate::Concord::open(config).await.unwrap();
+    let db = Concord::open(node_of(&config)).await.unwrap();
     db.wait_until_ready(Duration::from_secs(60)).await.unwrap();
     db
 }
@@ -165,7 +165,7 @@ fn a_member_that_its_peers_would_reject_does_not_start() {
             true,
         ),
     ] {
-        let checked = obstacles::check_own_host(&given_of(&line), &plan(&line).unwrap().loaded.config);
+        let checked = obstacles::check_own_host(&given_of(&line), &plan(&line).unwrap().loaded.values.node);
         assert_eq!(checked.is_ok(), starts, "{line}");
     }
 }
@@ -175,8 +175,8 @@ fn an_unspecified_host_stands_for_both_families() {
     let config = plan("--listen-client-urls=http://0.0.0.0:1 --listen-peer-urls=http://:1")
         .unwrap()
         .loaded
-        .config;
-    let (etcd, peers) = (config.etcd.unwrap(), config.peers.unwrap());
+        .values;
+    let (etcd, peers) = (config.etcd.unwrap(), config.node.peers.unwrap());
     for host in concord_net::wildcard_hosts() {
         assert!(etcd.listen_urls.contains(&format!("http://{host}:1")));
         assert!(
@@ -217,7 +217,7 @@ async fn a_unix_socket_replaces_a_stale_one_and_the_gateway_can_be_off() {
 }
 
 /// Writes until the state has a property.
-async fn write_until(db: &crate::Concord, holds: impl Fn(&concord_core::ReadView) -> bool) {
+async fn write_until(db: &Concord, holds: impl Fn(&concord_core::ReadView) -> bool) {
     let mut ticks = tokio::time::interval(Duration::from_millis(20));
     let writes = async {
         while !holds(&db.service().node().published().view) {

@@ -2,6 +2,7 @@
 
 use concord_net::tls::TlsRules;
 
+use crate::configuration::config::interface::Interface;
 use crate::configuration::config::{
     AuditConfig, Config, EtcdConfig, HttpConfig, PeerConfig, Secret, TraceExporter, TracesConfig,
 };
@@ -86,6 +87,41 @@ impl Values {
         values.node.traces =
             (key != "traces.exporter").then(|| TracesConfig::new(TraceExporter::Otlp { endpoint }));
         values
+    }
+
+    /// Returns the HTTP listener, if there is one.
+    pub fn http(&self) -> Option<&HttpConfig> {
+        if !self.serves_http {
+            return None;
+        }
+        self.clients.as_ref()
+    }
+
+    /// Returns whether the interface for HTTP accepts client certificates. Without any listener, it gets the setting too,
+    /// and reports that nothing can use it.
+    pub fn http_accepts_certificates(&self) -> bool {
+        self.auth_by_certificate && (self.http().is_some() || self.etcd.is_none())
+    }
+
+    /// Returns the configuration of the node with its listeners. The functions create the interfaces that it needs.
+    pub fn into_node<H: Interface + 'static, E: Interface + 'static>(
+        self,
+        new_http: impl FnOnce(&Self) -> H,
+        new_etcd: impl FnOnce(EtcdConfig) -> E,
+    ) -> Config {
+        let needs_http =
+            self.http().is_some() || self.metrics_listen.is_some() || self.http_accepts_certificates();
+        let http = needs_http.then(|| new_http(&self));
+        let mut node = self.node;
+        if let Some(http) = http {
+            node = node.interface(http);
+        }
+        if let Some(mut etcd) = self.etcd {
+            etcd.auth_by_certificate = self.auth_by_certificate;
+            etcd.metrics_public |= self.metrics_public;
+            node = node.interface(new_etcd(etcd));
+        }
+        node
     }
 
     /// Returns the rules of a listener that uses TLS.

@@ -7,20 +7,19 @@ use std::net::{TcpListener, ToSocketAddrs as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use concord_cli::CliError;
+use concord_cli::{CliError, DirectorySettings};
 use concord_kv::Config;
 use concord_kv::config::ConfigErrorKind;
 use concord_kv::interface::directory::server::ServerRecord;
 use concord_kv::interface::directory::{check_server, survey};
 
 use super::record::Record;
-use super::settings::Settings;
 use crate::os::daemon;
 
 /// Checks that the running server can start again. `running` are its settings.
 pub(super) fn restart(
     path: &Path,
-    running: &Settings,
+    running: &DirectorySettings,
     record: &Record,
     has_node: bool,
 ) -> Result<(), CliError> {
@@ -28,7 +27,7 @@ pub(super) fn restart(
     if !record.is_detached() {
         program(record.program())?;
     }
-    let next = match Settings::load(path) {
+    let next = match DirectorySettings::load(path) {
         Ok(next) => next,
         // A new program may have new settings. The command has that program, and has found none that it does not know.
         Err(CliError::Config(error))
@@ -56,7 +55,7 @@ pub(super) fn successor(path: &Path) -> Result<(), CliError> {
 /// Checks that a service can take the place of the server that runs. That one may have the port for metrics, so the port is
 /// left to the start.
 pub(super) fn service(path: &Path, running: &ServerRecord) -> Result<(), CliError> {
-    let next = Settings::load(path)?;
+    let next = DirectorySettings::load(path)?;
     // The successor of a guest is a guest, which needs only the file.
     if running.has_node {
         files(&next.config, None)?;
@@ -66,8 +65,8 @@ pub(super) fn service(path: &Path, running: &ServerRecord) -> Result<(), CliErro
 }
 
 /// Checks the settings in another process than the server that runs, and returns them.
-fn beside_server(path: &Path) -> Result<Settings, CliError> {
-    let next = Settings::load(path)?;
+fn beside_server(path: &Path) -> Result<DirectorySettings, CliError> {
+    let next = DirectorySettings::load(path)?;
     files(&next.config, None)?;
     // The server has loaded an unchanged file, so it has the port itself.
     if survey(&Config::at(path)).knows_settings_file() {

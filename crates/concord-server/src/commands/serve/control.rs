@@ -9,14 +9,13 @@ use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use concord_cli::CliError;
+use concord_cli::{CliError, DirectorySettings};
 use concord_kv::interface::directory::is_locked;
 use concord_kv::interface::directory::server::{self, SOCKET, ServerRecord};
 
 use super::check;
 use super::directory::{HERE, pause, unusable};
 use super::record::Record;
-use super::settings::Settings;
 use crate::os::daemon;
 
 const REQUEST: &str = "http.stop";
@@ -115,7 +114,7 @@ pub(super) fn stop(path: &Path) -> Result<(), CliError> {
 pub(super) fn restart(path: &Path) -> Result<(), CliError> {
     std::env::set_current_dir(path).map_err(|error| unusable(path, error))?;
     // The running server checks the file too, but may have a program that does not know all its settings.
-    Settings::load(path)?;
+    DirectorySettings::load(path)?;
     restart_in_process(path)
 }
 

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use concord_cli::CliError;
+use concord_kv::Concord;
+use concord_kv::interface::load::Values;
 use concord_raft::StopReason;
 
 use super::reload::Settings;
-use crate::{Concord, Config};
 
 /// The time after which the process starts its node again a further time. Before, it ends: the disk is probably failing.
 const PAUSE: Duration = Duration::from_secs(10 * 60);
@@ -23,7 +24,7 @@ const RESTARTS_MAX: u32 = 8;
 /// Runs the node until it stops for another reason than a repair.
 pub(super) async fn serve(
     settings: &Arc<Settings>,
-    prepare_again: &dyn Fn(&mut Config),
+    prepare_again: &dyn Fn(&mut Values),
 ) -> Result<(), CliError> {
     let mut config = settings.in_use().await;
     let mut again = Again::new(&config);
@@ -47,11 +48,11 @@ pub(super) struct Again {
 }
 
 impl Again {
-    fn new(config: &Config) -> Self {
+    fn new(config: &Values) -> Self {
         // systemd expects the end of a process that has announced its stop, and then restarts it.
         let has_systemd = std::env::var_os("NOTIFY_SOCKET").is_some_and(|name| !name.is_empty());
         Self {
-            is_allowed: config.replace_damaged && config.peers.is_some() && !has_systemd,
+            is_allowed: config.node.replace_damaged && config.node.peers.is_some() && !has_systemd,
             is_due: false,
             last: None,
             restarts: 0,

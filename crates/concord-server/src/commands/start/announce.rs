@@ -7,11 +7,11 @@
 use std::io::Write as _;
 
 use concord_cli::{CliError, Exit, Out, Output};
+use concord_kv::Concord;
+use concord_kv::interface::load::LogFormat;
 use serde_json::{Value, json};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
-
-use crate::{Concord, LogFormat};
 
 /// Prints the addresses of the node, one on each line, for people and programs.
 pub(super) fn addresses(concord: &Concord, data_dir: &str, format: LogFormat) -> Result<(), CliError> {

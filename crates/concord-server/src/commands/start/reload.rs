@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use concord_cli::CliError;
+use concord_cli::{CliError, Loaded};
+use concord_kv::config::SettingSource;
+use concord_kv::interface::load::Values;
+use concord_kv::{Concord, Config};
 use tokio::sync::Mutex;
 
-use crate::{Concord, Config, Loaded};
-use concord_kv::config::SettingSource;
-
 /// Loads the configuration again, from the sources of the start.
-pub(in crate::commands) type Load = Box<dyn Fn() -> Result<Loaded, CliError> + Send + Sync>;
+pub(super) type Load = Box<dyn Fn() -> Result<Loaded, CliError> + Send + Sync>;
 /// Replaces the filter of the log.
 pub(super) type SetFilter = Box<dyn Fn(&str) -> Result<(), CliError> + Send + Sync>;
 
@@ -34,21 +34,21 @@ pub(super) struct Settings {
     /// The values at the start, as text.
     started_with: BTreeMap<&'static str, String>,
     /// The configuration in use. A node that starts again in this process gets it.
-    in_use: Mutex<Config>,
+    in_use: Mutex<Values>,
 }
 
 impl Settings {
-    /// `config` is `loaded.config` with the changes of the start.
-    pub(super) fn new(loaded: &Loaded, config: Config, load: Load, set_filter: SetFilter) -> Arc<Self> {
+    /// `config` is `loaded.values` with the changes of the start.
+    pub(super) fn new(loaded: &Loaded, config: Values, load: Load, set_filter: SetFilter) -> Arc<Self> {
         Arc::new(Self {
             load,
             set_filter,
-            started_with: loaded.values().collect(),
+            started_with: loaded.texts().collect(),
             in_use: Mutex::new(config),
         })
     }
 
-    pub(super) async fn in_use(&self) -> Config {
+    pub(super) async fn in_use(&self) -> Values {
         self.in_use.lock().await.clone()
     }
 
@@ -69,13 +69,18 @@ impl Settings {
         for warning in loaded.warnings() {
             tracing::warn!("{warning}");
         }
-        if let Err(error) = apply_secrets(&mut in_use, &loaded.config, concord).await {
+        if let Err(error) = apply_secrets(&mut in_use.node, &loaded.values.node, concord).await {
             tracing::error!(%error, "cannot change the cluster secrets; the old ones stay in use");
         }
-        let buckets = in_use.backup.s3.as_ref().zip(loaded.config.backup.s3.as_ref());
+        let buckets = in_use
+            .node
+            .backup
+            .s3
+            .as_ref()
+            .zip(loaded.values.node.backup.s3.as_ref());
         let bucket_keys = buckets.is_some_and(|(in_use, loaded)| in_use.renew_keys(loaded));
         let is_applied = |key: &str| APPLIED.contains(&key) || (bucket_keys && BUCKET_KEYS.contains(&key));
-        let now: BTreeMap<_, _> = loaded.values().collect();
+        let now: BTreeMap<_, _> = loaded.texts().collect();
         let keys = now
             .keys()
             .chain(self.started_with.keys().filter(|key| !now.contains_key(*key)));
@@ -87,14 +92,15 @@ impl Settings {
         // A flag or a variable overrides the file, and cannot change.
         let filter_from = loaded.source("logging.filter").unwrap_or(&SettingSource::Code);
         let second_secret = in_use
+            .node
             .peers
             .as_ref()
             .is_some_and(|peers| peers.second_secret.is_some());
         tracing::info!(filter = in_use.logging.filter, %filter_from, second_secret, bucket_keys, "reloaded the settings");
     }
 
-    fn apply_filter(&self, in_use: &mut Config, loaded: &Loaded) {
-        let filter = &loaded.config.logging.filter;
+    fn apply_filter(&self, in_use: &mut Values, loaded: &Loaded) {
+        let filter = &loaded.values.logging.filter;
         if *filter != in_use.logging.filter {
             match (self.set_filter)(filter) {
                 Ok(()) => in_use.logging.filter.clone_from(filter),

@@ -1,23 +1,22 @@
 //! Where the rights of a token begin and end: at one key, at all keys, in the past, and during a watch.
 
 use concord_core::Revision;
-use concord_kv::ErrorKind;
 use concord_kv::config::AuditConfig;
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, ErrorKind};
 use tempfile::TempDir;
 
 use super::confined;
+use crate::api_suite::cluster::with_http;
 use crate::api_suite::patience::PATIENCE;
 use crate::api_suite::wire::send;
 
 pub(super) async fn open() -> (TempDir, Concord) {
     let dir = tempfile::tempdir().unwrap();
     let mut config = Config::at(dir.path())
-        .http("127.0.0.1:0")
         .audit(AuditConfig::new())
         .request_timeout(PATIENCE);
     config.backup.continuous = true;
-    let db = Concord::open(config).await.unwrap();
+    let db = Concord::open(with_http(config)).await.unwrap();
     (dir, db)
 }
 

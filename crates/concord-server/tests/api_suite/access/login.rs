@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use concord_kv::Secret;
-use concord_server::Concord;
-use concord_server::config::EtcdConfig;
+use concord_server::{Concord, EtcdConfig};
 use serde_json::json;
 
 use super::paths::ask;
-use crate::api_suite::cluster::Cluster;
+use crate::api_suite::cluster::{Cluster, with_http};
 use crate::api_suite::patience::eventually;
 use crate::api_suite::wire::{Reply, send};
 
@@ -18,12 +17,11 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Starts a node without authentication, whose logins last an hour. It has the user `system:joe` of etcd.
 async fn start() -> Cluster {
-    let cluster = Cluster::start_as(1, |mut config| {
+    let cluster = Cluster::start_listening(1, |mut config| {
         let mut etcd = EtcdConfig::new("127.0.0.1:0");
         etcd.token_ttl = HOUR;
-        config.etcd = Some(etcd);
         config.bcrypt_cost = 4;
-        config
+        with_http(config).etcd_config(etcd)
     })
     .await;
     let db = cluster.node(0);

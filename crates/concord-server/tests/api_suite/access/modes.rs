@@ -5,11 +5,10 @@ use std::path::Path;
 use concord_kv::backup::RestoreOptions;
 use concord_kv::backup::RestoredPolicy;
 use concord_kv::config::{AuthMode, ConfigErrorKind, RootToken, TlsSettings};
-use concord_kv::{PeerConfig, Secret};
-use concord_server::config::EtcdConfig;
-use concord_server::{Concord, Config, HttpConfig};
+use concord_kv::{Concord, Config, PeerConfig, Secret};
+use concord_server::{EtcdConfig, HttpConfig};
 
-use crate::api_suite::cluster::{ROOT, secret};
+use crate::api_suite::cluster::{ROOT, secret, with_http};
 use crate::api_suite::patience::{PATIENCE, eventually};
 use crate::api_suite::wire::send;
 
@@ -22,16 +21,14 @@ async fn start(dir: &Path, mode: AuthMode, member: Option<&Concord>) -> Concord 
         peers = peers.join(member.peer_address().unwrap());
         peers.replica = true;
     }
-    let mut config = Config::at(dir)
-        .http("127.0.0.1:0")
-        .peers(peers)
-        .request_timeout(PATIENCE);
-    config.etcd = Some(EtcdConfig::new("127.0.0.1:0"));
+    let mut config = Config::at(dir).peers(peers).request_timeout(PATIENCE);
     config.auth = mode;
     if mode == AuthMode::On {
         config = config.root_token(RootToken::Given(Secret::new(ROOT)));
     }
-    let node = Concord::open(config).await.unwrap();
+    let node = Concord::open(with_http(config).etcd("127.0.0.1:0"))
+        .await
+        .unwrap();
     node.wait_until_ready(PATIENCE).await.unwrap();
     node
 }
@@ -140,33 +137,28 @@ async fn only_a_stated_off_opens_a_protected_cluster() {
 }
 
 fn refusal(config: Config) -> Option<String> {
-    let error = concord_kv::Config::from(config).validate().err()?;
+    let error = config.validate().err()?;
     assert_eq!(error.kind(), ConfigErrorKind::Missing, "{error}");
     Some(error.to_string())
 }
 
 #[test]
 fn a_listener_for_other_machines_needs_a_choice() {
-    let with_etcd = |etcd: EtcdConfig| {
-        let mut config = Config::at("data");
-        config.etcd = Some(etcd);
-        config
-    };
+    let server = || concord_server::Config::at("data");
     let with_ca = |ca: Option<&str>| {
-        let mut config = Config::at("data");
         let (certificate, key, ca) = ("node.pem".into(), "node.key".into(), ca.map(Into::into));
-        config.http = Some(HttpConfig::new("0.0.0.0:0").tls(TlsSettings { certificate, key, ca }));
-        config
+        server().http_config(HttpConfig::new("0.0.0.0:0").tls(TlsSettings { certificate, key, ca }))
     };
     let mut by_url = EtcdConfig::new("127.0.0.1:0");
     by_url.listen_urls = vec!["http://127.0.0.1:0".to_owned(), "http://0.0.0.0:0".to_owned()];
     for config in [
-        Config::at("data").http("0.0.0.0:0"),
-        Config::at("data").http("[::]:0"),
+        server().http("0.0.0.0:0"),
+        server().http("[::]:0"),
         with_ca(None),
-        with_etcd(EtcdConfig::new("0.0.0.0:0")),
-        with_etcd(by_url),
+        server().etcd("0.0.0.0:0"),
+        server().etcd_config(by_url),
     ] {
+        let config = Config::from(config);
         let text = refusal(config.clone()).unwrap();
         for choice in ["\"on\"", "\"prod\"", "http.tls.client_ca", "\"off\""] {
             assert!(text.contains(choice), "{text}");
@@ -174,10 +166,9 @@ fn a_listener_for_other_machines_needs_a_choice() {
         assert_eq!(refusal(config.clone().with_auth()), None);
         assert_eq!(refusal(config.without_auth()), None);
     }
-    let mut metrics = Config::at("data").http("localhost:0");
-    metrics.metrics_listen = Some("0.0.0.0:0".to_owned());
-    assert_eq!(refusal(metrics), None);
-    assert_eq!(refusal(with_ca(Some("ca.pem"))), None);
+    let metrics = server().http("localhost:0").metrics("0.0.0.0:0");
+    assert_eq!(refusal(metrics.into()), None);
+    assert_eq!(refusal(with_ca(Some("ca.pem")).into()), None);
 }
 
 #[test]

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use concord_core::error::Detail;
 use concord_kv::backup::RestoreOptions;
 use concord_kv::backup::RestoredPolicy;
-use concord_kv::{Error, ErrorKind};
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, Error, ErrorKind};
 use tempfile::TempDir;
 
 use super::READ;

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use concord_core::KeyRange;
-use concord_kv::Secret;
 use concord_kv::access::Permissions;
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config, Secret};
 
 use crate::api_suite::cluster::Cluster;
 use crate::api_suite::wire::{Reply, send};

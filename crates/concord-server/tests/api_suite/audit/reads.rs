@@ -9,11 +9,10 @@ use crate::api_suite::wire::send;
 
 async fn open_with_auth(dir: &TempDir, audit: AuditConfig) -> Concord {
     let config = Config::at(dir.path())
-        .http("127.0.0.1:0")
         .audit(audit)
         .with_auth()
         .root_token(RootToken::Given(Secret::new(ROOT)));
-    let db = Concord::open(config).await.unwrap();
+    let db = Concord::open(with_http(config)).await.unwrap();
     assert!(db.root_token().await.is_none());
     db
 }

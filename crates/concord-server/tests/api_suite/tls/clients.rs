@@ -11,13 +11,16 @@ impl Node {
     async fn start_with_auth(authority: &Authority, by_certificate: bool) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let tls = server(authority).ca(authority.path("ca.pem"));
-        let mut config = Config::at(dir.path())
-            .http_config(HttpConfig::new("127.0.0.1:0").tls(tls))
+        let node = Config::at(dir.path())
             .with_auth()
             .root_token(concord_kv::config::RootToken::Given(concord_kv::Secret::new(
                 ROOT,
             )));
-        config.auth_by_certificate = by_certificate;
+        let mut config =
+            concord_server::Config::from(node).http_config(HttpConfig::new("127.0.0.1:0").tls(tls));
+        if by_certificate {
+            config = config.auth_by_certificate();
+        }
         let concord = Concord::open(config).await.unwrap();
         assert!(concord.root_token().await.is_none());
         Self { concord, _dir: dir }
@@ -177,14 +180,15 @@ async fn ghsa_3wh4_the_listener_for_metrics_is_no_laxer() {
     let authority = Authority::new();
     let dir = tempfile::tempdir().unwrap();
     let tls = server(&authority).ca(authority.path("ca.pem"));
-    let config = Config::at(dir.path())
-        .http_config(HttpConfig::new("127.0.0.1:0").tls(tls))
-        .metrics("127.0.0.1:0")
+    let node = Config::at(dir.path())
         .with_auth()
-        .auth_by_certificate()
         .root_token(concord_kv::config::RootToken::Given(concord_kv::Secret::new(
             ROOT,
         )));
+    let config = concord_server::Config::from(node)
+        .http_config(HttpConfig::new("127.0.0.1:0").tls(tls))
+        .metrics("127.0.0.1:0")
+        .auth_by_certificate();
     let db = Concord::open(config).await.unwrap();
     assert!(db.root_token().await.is_none());
     db.create_token().name("scraper").role("viewer").await.unwrap();

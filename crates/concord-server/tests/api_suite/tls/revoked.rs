@@ -22,9 +22,11 @@ async fn a_revocation_ends_the_watches_of_http_and_etcd() {
         http.tls_rules.revocations = Some(list.clone());
         let mut etcd = EtcdConfig::new("127.0.0.1:0");
         etcd.http = http.clone();
-        let mut config = Config::temporary().http_config(http);
-        config.etcd = Some(etcd);
+        let mut config = Config::temporary();
         config.tls_reload_interval = Duration::from_millis(100);
+        let config = concord_server::Config::from(config)
+            .http_config(http)
+            .etcd_config(etcd);
         let concord = Concord::open(config).await.unwrap();
         concord.wait_until_ready(PATIENCE).await.unwrap();
         let http = format!(
@@ -132,8 +134,11 @@ async fn an_oversized_list_stops_the_start_with_the_name_of_its_setting() {
     peers.tls_rules.revocations = Some(list);
     let config = || Config::at(authority.path("data")).node_id(1);
     for (config, setting) in [
-        (config().http_config(http), "http.tls.revocations"),
-        (config().peers(peers), "peers.tls.revocations"),
+        (
+            concord_server::Config::from(config()).http_config(http),
+            "http.tls.revocations",
+        ),
+        (config().peers(peers).into(), "peers.tls.revocations"),
     ] {
         let error = Concord::open(config).await.unwrap_err().to_string();
         assert!(error.contains(setting) && error.contains("16 MiB"), "{error}");

@@ -12,7 +12,6 @@ use concord_raft::ports::ReadAt;
 use super::storage;
 use crate::error::CliError;
 use crate::input::{self, Binary};
-use crate::node;
 use concord_kv::config::BUILD_S3;
 use concord_kv::config::S3Config;
 
@@ -53,7 +52,7 @@ pub(super) fn bucket(
     keys: &EncryptionKeys,
 ) -> Result<BackupRepository, CliError> {
     check_s3(url)?;
-    match (node::commands()?.bucket)(url, config)? {
+    match crate::config::bucket(url, config)? {
         Some(s3) => Ok(s3.backups()?.with_keys(keys.clone())),
         None => Err(CliError::Usage(format!("{url} is not a bucket"))),
     }

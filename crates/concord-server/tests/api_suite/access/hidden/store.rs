@@ -6,18 +6,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use concord_core::Revision;
-use concord_kv::Secret;
 use concord_kv::backup::RestoreOptions;
 use concord_kv::config::{AuditConfig, RootToken};
 use concord_kv::lease::LeaseId;
-use concord_server::{Concord, Config, EtcdConfig};
+use concord_kv::{Concord, Config, Secret};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
 use crate::api_suite::access::EDIT;
 use crate::api_suite::access::paths::root;
-use crate::api_suite::cluster::ROOT;
+use crate::api_suite::cluster::{ROOT, with_http};
 use crate::api_suite::patience::PATIENCE;
 
 /// The tenant `a` sees the first three, and the role `mixed` the others.
@@ -115,14 +114,12 @@ impl Origin {
     pub(super) async fn copy(&self, side: u8, shares_leases: bool) -> Store {
         let dir = self.dir.path().join(side.to_string());
         copy_all(&self.dir.path().join("origin"), &dir);
-        let mut config = config(&dir)
-            .http("127.0.0.1:0")
-            .audit(AuditConfig::new())
-            .request_timeout(PATIENCE);
-        config.etcd = Some(EtcdConfig::new("127.0.0.1:0"));
+        let mut config = config(&dir).audit(AuditConfig::new()).request_timeout(PATIENCE);
         config.shared_leases = shares_leases;
         config.backup.continuous = true;
-        let db = Concord::open(config).await.unwrap();
+        let db = Concord::open(with_http(config).etcd("127.0.0.1:0"))
+            .await
+            .unwrap();
         db.wait_until_ready(PATIENCE).await.unwrap();
         let tenant = db.as_principal(self.tokens[1].as_str());
         Store {
