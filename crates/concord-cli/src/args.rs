@@ -17,12 +17,12 @@ mod audit;
 mod backup;
 mod bench;
 mod cert;
+mod checks;
 mod cluster;
 mod context;
 mod diff;
 mod directory;
 mod fitted;
-mod given;
 mod hold;
 mod index;
 mod input;
@@ -56,13 +56,13 @@ pub(crate) use self::bench::BenchArgs;
 pub(crate) use self::cert::{
     CaArgs, CertArgs, CertCommand, CertOutArgs, ClientCertArgs, HttpsCertArgs, NodeCertArgs, SignerArgs,
 };
+pub(crate) use self::checks::{check_values, has_variable, without_empty_variables};
 pub(crate) use self::cluster::{Bound, ClusterCommand, SettingsArgs, SettingsCommand};
 pub(crate) use self::context::ContextCommand;
 pub(crate) use self::diff::DiffArgs;
 pub use self::directory::ServeArgs;
 pub(crate) use self::directory::{AcceptMoveArgs, ConsoleArgs, DIR};
 pub(crate) use self::fitted::fitted;
-pub(crate) use self::given::{check_values, has_variable, without_empty_variables};
 pub(crate) use self::hold::{
     CampaignArgs, ElectionCommand, HoldArgs, LockArgs, RegisterArgs, RegistryCommand,
 };

@@ -1,16 +1,16 @@
 //! `concord etcd`, and the program under the name `etcd`: a node with the command line of etcd.
 //!
 //! ```text
-//!   arguments, ETCD_*, YAML ── given ── translate ──▶ settings ──▶ check, adopt the data of etcd ──▶ the ordinary start
+//!   arguments, ETCD_*, YAML ── flags ── translate ──▶ settings ──▶ check, adopt the data of etcd ──▶ the ordinary start
 //! ```
 //!
 //! `concord-server` starts the node. Every check of a flag comes before the first change of the data directory.
 
 mod check;
 mod file;
+mod flag_table;
 mod flags;
 mod force;
-mod given;
 mod obstacles;
 mod self_signed;
 mod stored_urls;
@@ -29,7 +29,7 @@ use concord_kv::config::{EtcdConfig, Founder};
 use concord_kv::interface::load::Values;
 use concord_raft::os::OsDisk;
 
-use self::given::{Given, Request};
+use self::flags::{Flags, Request};
 use crate::args::Output;
 use crate::config::{self, Loaded, Loader, node_of};
 use crate::error::CliError;
@@ -52,10 +52,10 @@ pub(crate) fn run(arguments: Vec<OsString>) -> Result<Option<(EtcdCommand, Loade
         .count()
         > 0;
     let variables: Vec<(String, String)> = config::environment().collect();
-    let text = match given::read(&arguments, &variables).map_err(CliError::Usage)? {
-        Request::Start(given) if is_check => return check::run(&given, variables).map(|()| None),
-        Request::Start(given) => return EtcdCommand::new(given, arguments, variables).map(Some),
-        Request::Help => flags::help(),
+    let text = match flags::read(&arguments, &variables).map_err(CliError::Usage)? {
+        Request::Start(flags) if is_check => return check::run(&flags, variables).map(|()| None),
+        Request::Start(flags) => return EtcdCommand::new(flags, arguments, variables).map(Some),
+        Request::Help => flag_table::help(),
         Request::Version => format!(
             "etcd Version: {}\nConcord Version: {}\n",
             EtcdConfig::new("").version,
@@ -88,15 +88,15 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(given: &Given, mut variables: Vec<(String, String)>) -> Result<Self, CliError> {
-        let translation = translate::translate(given).map_err(CliError::Usage)?;
+    fn new(flags: &Flags, mut variables: Vec<(String, String)>) -> Result<Self, CliError> {
+        let translation = translate::translate(flags).map_err(CliError::Usage)?;
         // The image sets these two. They would lead to an empty store beside the data of etcd, and to a port that the
         // flags of etcd do not open.
         let has_http = variables.iter().any(|(name, _)| name == "CONCORD_HTTP_ENABLED");
         variables
             .retain(|(name, _)| name != "CONCORD_DATA_DIR" && (has_http || name != "CONCORD_HTTP_LISTEN"));
         let mut loader = Loader::new().defaults(translation.defaults);
-        loader.skips_certificates = self_signed::is_used(given);
+        loader.skips_certificates = self_signed::is_used(flags);
         loader.is_etcd = true;
         let is_file = |(name, path): &&(String, String)| name == "CONCORD_CONFIG" && !path.is_empty();
         if let Some((_, path)) = variables.iter().find(is_file) {
@@ -104,16 +104,16 @@ impl Plan {
         }
         let mut loaded = loader
             .environment(variables)
-            .overrides(translation.flags)
+            .overrides(translation.overrides)
             .load()?;
         let config = &mut loaded.values;
         // Any other node starts again behind its handle, where the stored URLs are not read.
         let is_restarted_here = config.node.peers.as_ref().is_some_and(|peers| peers.members_only);
         if let Some(etcd) = &mut config.etcd {
             etcd.follows_member_update = is_restarted_here;
-            match given.text("quota-backend-bytes") {
+            match flags.text("quota-backend-bytes") {
                 Some(text) if text.starts_with('-') => etcd.quota_bytes = None,
-                Some(_) | None => etcd.quota_bytes = translate::quota(given).or(etcd.quota_bytes),
+                Some(_) | None => etcd.quota_bytes = translate::quota(flags).or(etcd.quota_bytes),
             }
         }
         Ok(Self {
@@ -128,7 +128,7 @@ impl Plan {
 /// What a start with the command line of etcd needs besides its settings.
 #[derive(Debug)]
 pub struct EtcdCommand {
-    given: Given,
+    flags: Flags,
     arguments: Vec<String>,
     variables: Vec<(String, String)>,
     data_dir: PathBuf,
@@ -140,7 +140,7 @@ pub struct EtcdCommand {
 
 impl EtcdCommand {
     fn new(
-        given: Given,
+        flags: Flags,
         arguments: Vec<String>,
         variables: Vec<(String, String)>,
     ) -> Result<(Self, Loaded), CliError> {
@@ -149,13 +149,13 @@ impl EtcdCommand {
             first_id,
             founder,
             notes,
-        } = Plan::new(&given, variables.clone())?;
+        } = Plan::new(&flags, variables.clone())?;
         let data_dir = loaded.values.node.data_dir.clone();
         if !has_identity(&data_dir) && !data_dir.join("member").exists() {
             first_id.clone().map_err(CliError::Usage)?;
         }
         let command = Self {
-            given,
+            flags,
             arguments,
             variables,
             data_dir,
@@ -168,8 +168,8 @@ impl EtcdCommand {
 
     /// Reads the settings again, with the file that the arguments name.
     pub fn load(&self) -> Result<Loaded, CliError> {
-        match given::read(&self.arguments, &self.variables).map_err(CliError::Usage)? {
-            Request::Start(given) => Ok(Plan::new(&given, self.variables.clone())?.loaded),
+        match flags::read(&self.arguments, &self.variables).map_err(CliError::Usage)? {
+            Request::Start(flags) => Ok(Plan::new(&flags, self.variables.clone())?.loaded),
             Request::Help | Request::Version => Err(CliError::Usage("the settings start no node".to_owned())),
         }
     }
@@ -179,13 +179,13 @@ impl EtcdCommand {
         for note in &self.notes {
             tracing::warn!("{note}");
         }
-        let is_adopted = prepare_directory(&self.given, &node_of(config))?;
-        self_signed::provide(&self.given).map_err(refused)?;
+        let is_adopted = prepare_directory(&self.flags, &node_of(config))?;
+        self_signed::provide(&self.flags).map_err(refused)?;
         if has_identity(&self.data_dir) {
-            stored_urls::apply(&self.given, config, is_adopted);
+            stored_urls::apply(&self.flags, config, is_adopted);
         }
         if !is_adopted {
-            obstacles::check_own_host(&self.given, &config.node).map_err(CliError::Usage)?;
+            obstacles::check_own_host(&self.flags, &config.node).map_err(CliError::Usage)?;
         }
         if !has_identity(&self.data_dir) && config.node.node_id.is_none() {
             self.first_id.clone().map_err(CliError::Usage)?;
@@ -199,7 +199,7 @@ impl EtcdCommand {
     /// Prepares the settings for a further start of the node in this process.
     pub fn prepare_again(&self, config: &mut Values) {
         if has_identity(&self.data_dir) {
-            stored_urls::apply(&self.given, config, false);
+            stored_urls::apply(&self.flags, config, false);
         }
     }
 
@@ -217,10 +217,10 @@ fn has_identity(data_dir: &Path) -> bool {
 }
 
 /// Does what the flags ask of the data directory. Returns whether it has adopted data of etcd.
-fn prepare_directory(given: &Given, config: &Config) -> Result<bool, CliError> {
-    let is_forced = given.is_on("force-new-cluster");
-    check::before_adoption(given, config)?;
-    let source = check::source(given, &config.data_dir);
+fn prepare_directory(flags: &Flags, config: &Config) -> Result<bool, CliError> {
+    let is_forced = flags.is_on("force-new-cluster");
+    check::before_adoption(flags, config)?;
+    let source = check::source(flags, &config.data_dir);
     let adopted = concord_etcd::adopt::adopt(&source).map_err(|error| refused(error.to_string()))?;
     concord_etcd::adopt::create_member_directory(&config.data_dir)
         .map_err(|error| refused(error.to_string()))?;

@@ -13,7 +13,7 @@ use concord_raft::limits::VOTERS_MAX;
 use concord_raft::os::{OsDisk, usable_memory_bytes};
 use concord_raft::ports::Disk as _;
 
-use super::given::Given;
+use super::flags::Flags;
 use super::{Plan, obstacles, refused, translate};
 use crate::args::Output;
 use crate::error::CliError;
@@ -50,19 +50,19 @@ impl Limits {
 }
 
 /// Returns the data of etcd that the flags name.
-pub(super) fn source<'a>(given: &'a Given, data_dir: &'a Path) -> Source<'a> {
+pub(super) fn source<'a>(flags: &'a Flags, data_dir: &'a Path) -> Source<'a> {
     Source {
         data_dir,
-        wal_dir: given.text("wal-dir").map(Path::new),
-        force_new_cluster: given.is_on("force-new-cluster"),
+        wal_dir: flags.text("wal-dir").map(Path::new),
+        force_new_cluster: flags.is_on("force-new-cluster"),
     }
 }
 
 /// Prints the findings of `--check`. Fails if there is an obstacle.
-pub(super) fn run(given: &Given, variables: Vec<(String, String)>) -> Result<(), CliError> {
-    let (mut found, mut out) = (Findings::of_flags(given), Out::new(Output::Table));
+pub(super) fn run(flags: &Flags, variables: Vec<(String, String)>) -> Result<(), CliError> {
+    let (mut found, mut out) = (Findings::of_flags(flags), Out::new(Output::Table));
     let mut checks_source = false;
-    let settings = match Plan::new(given, variables) {
+    let settings = match Plan::new(flags, variables) {
         Ok(plan) => {
             found.warnings.extend(plan.notes);
             let peers = plan.loaded.values.node.peers.as_ref();
@@ -74,22 +74,22 @@ pub(super) fn run(given: &Given, variables: Vec<(String, String)>) -> Result<(),
             if found.obstacles.is_empty() {
                 found.obstacles.push(error.to_string());
             }
-            let store_bytes = translate::quota(given).map(translate::store_limit);
+            let store_bytes = translate::quota(flags).map(translate::store_limit);
             Limits {
                 store_bytes,
                 ..Limits::default()
             }
         }
     };
-    let by_name = format!("{}.etcd", given.text("name").unwrap_or("default"));
-    let data_dir = Path::new(given.text("data-dir").unwrap_or(&by_name));
+    let by_name = format!("{}.etcd", flags.text("name").unwrap_or("default"));
+    let data_dir = Path::new(flags.text("data-dir").unwrap_or(&by_name));
     match adopt::survey(data_dir) {
         Ok(Some(survey)) => {
             out.line(summary(&survey, data_dir))?;
-            found.add_data(given, &survey, data_dir, settings);
-            found.add_rest(given, &survey, data_dir);
-            if checks_source && survey.members.len() > 1 && !given.is_on("force-new-cluster") {
-                found.add_sources(given, &survey.members);
+            found.add_data(flags, &survey, data_dir, settings);
+            found.add_rest(flags, &survey, data_dir);
+            if checks_source && survey.members.len() > 1 && !flags.is_on("force-new-cluster") {
+                found.add_sources(flags, &survey.members);
             }
         }
         Ok(None) if super::has_identity(data_dir) => out.line(format!("{} has data of Concord already", data_dir.display()))?,
@@ -116,20 +116,20 @@ pub(super) fn run(given: &Given, variables: Vec<(String, String)>) -> Result<(),
 }
 
 /// Fails with all obstacles if the data directory has data of etcd that must not be adopted now.
-pub(super) fn before_adoption(given: &Given, config: &Config) -> Result<(), CliError> {
+pub(super) fn before_adoption(flags: &Flags, config: &Config) -> Result<(), CliError> {
     let Some(survey) = adopt::survey(&config.data_dir).map_err(|error| refused(error.to_string()))? else {
         return Ok(());
     };
-    let mut found = Findings::of_flags(given);
-    found.add_data(given, &survey, &config.data_dir, Limits::of(config));
+    let mut found = Findings::of_flags(flags);
+    found.add_data(flags, &survey, &config.data_dir, Limits::of(config));
     if survey.is_running {
         found
             .obstacles
             .push("another process has locked the database: stop etcd first".to_owned());
-    } else if survey.members.len() > 1 && !given.is_on("force-new-cluster") {
+    } else if survey.members.len() > 1 && !flags.is_on("force-new-cluster") {
         found
             .obstacles
-            .extend(peers::still_running(given, &survey.members));
+            .extend(peers::still_running(flags, &survey.members));
     }
     for warning in &found.warnings {
         tracing::warn!("{warning}");
@@ -166,23 +166,23 @@ fn summary(survey: &Survey, data_dir: &Path) -> String {
 }
 
 impl Findings {
-    fn of_flags(given: &Given) -> Self {
+    fn of_flags(flags: &Flags) -> Self {
         Self {
-            obstacles: obstacles::all(given),
-            warnings: obstacles::cautions(given),
+            obstacles: obstacles::all(flags),
+            warnings: obstacles::cautions(flags),
         }
     }
 
-    fn add_data(&mut self, given: &Given, survey: &Survey, data_dir: &Path, settings: Limits) {
+    fn add_data(&mut self, flags: &Flags, survey: &Survey, data_dir: &Path, settings: Limits) {
         self.obstacles.extend_from_slice(&survey.obstacles);
         if survey.members.len() > 1
-            && let Some(reason) = obstacles::with_unlisted_peers(given)
+            && let Some(reason) = obstacles::with_unlisted_peers(flags)
         {
             self.warnings.retain(|warning| *warning != reason);
             self.obstacles.push(reason);
         }
         let voters = survey.members.iter().filter(|member| !member.is_learner).count();
-        if voters > VOTERS_MAX && !given.is_on("force-new-cluster") {
+        if voters > VOTERS_MAX && !flags.is_on("force-new-cluster") {
             self.obstacles.push(format!(
                 "the cluster has {voters} voters, and the limit is {VOTERS_MAX}: remove some with etcd"
             ));
@@ -259,9 +259,9 @@ impl Findings {
     }
 
     /// Checks the other members of a running etcd, or the log of a stopped one.
-    fn add_rest(&mut self, given: &Given, survey: &Survey, data_dir: &Path) {
+    fn add_rest(&mut self, flags: &Flags, survey: &Survey, data_dir: &Path) {
         if !survey.is_running && self.obstacles.is_empty() {
-            match adopt::dry_run(&source(given, data_dir)) {
+            match adopt::dry_run(&source(flags, data_dir)) {
                 Ok(warnings) => self.warnings.extend(warnings),
                 Err(error) => self.obstacles.push(error.to_string()),
             }
@@ -271,7 +271,7 @@ impl Findings {
             "the log of etcd was not read: the adoption verifies it before it changes anything".to_owned(),
         );
         if survey.is_running && survey.members.len() > 1 {
-            match peers::silent_voters(given, &survey.members) {
+            match peers::silent_voters(flags, &survey.members) {
                 Some(silent) => self.obstacles.extend(silent),
                 None => self
                     .warnings

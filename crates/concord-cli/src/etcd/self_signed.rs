@@ -14,7 +14,7 @@ use concord_raft::os::OsDisk;
 use concord_raft::ports::Disk as _;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 
-use super::given::Given;
+use super::flags::Flags;
 use super::translate::{CLIENTS, PEERS};
 use super::values::number;
 
@@ -22,13 +22,13 @@ use super::values::number;
 const YEARS_MAX: u64 = 1_000;
 
 /// Whether a port uses a self-signed certificate. Its files may not exist yet.
-pub(super) fn is_used(given: &Given) -> bool {
-    CLIENTS.self_signed(given).or(PEERS.self_signed(given)).is_some()
+pub(super) fn is_used(flags: &Flags) -> bool {
+    CLIENTS.self_signed(flags).or(PEERS.self_signed(flags)).is_some()
 }
 
 /// Returns how long a new certificate is valid.
-pub(super) fn years(given: &Given) -> Result<u64, String> {
-    match given.get("self-signed-cert-validity") {
+pub(super) fn years(flags: &Flags) -> Result<u64, String> {
+    match flags.get("self-signed-cert-validity") {
         Some(value) if number(value)? == 0 => Err(value.wrong("must be 1 or more")),
         Some(value) => Ok(number(value)?.min(YEARS_MAX)),
         None => Ok(1),
@@ -36,15 +36,15 @@ pub(super) fn years(given: &Given) -> Result<u64, String> {
 }
 
 /// Creates the certificates that are missing or unusable.
-pub(super) fn provide(given: &Given) -> Result<(), String> {
+pub(super) fn provide(flags: &Flags) -> Result<(), String> {
     for port in [CLIENTS, PEERS] {
-        let Some(files) = port.self_signed(given).filter(|files| !is_usable(files)) else {
+        let Some(files) = port.self_signed(flags).filter(|files| !is_usable(files)) else {
             continue;
         };
-        let urls = port.secure_urls(given).into_iter().filter(|url| !url.is_file());
+        let urls = port.secure_urls(flags).into_iter().filter(|url| !url.is_file());
         let hosts = urls.map(|url| url.host.trim_matches(['[', ']']).to_owned());
         let path = files.certificate.display();
-        create(&files, hosts.collect(), years(given)?)
+        create(&files, hosts.collect(), years(flags)?)
             .map_err(|error| format!("cannot create {path}: {error}"))?;
         tracing::warn!("created the self-signed certificate {path}");
     }

@@ -4,16 +4,16 @@ use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
 
 use concord_kv::interface::load::Values;
 
-use super::given::{Given, Value};
+use super::flags::{Flags, Value};
 use super::translate::flagged_peer_urls;
 use super::values::Url;
 
 /// Replaces the advertised peer URLs of a directory with data. Blocks.
-pub(super) fn apply(given: &Given, config: &mut Values, is_adopted: bool) {
+pub(super) fn apply(flags: &Flags, config: &mut Values, is_adopted: bool) {
     let (Some(peers), Some(etcd)) = (&mut config.node.peers, &mut config.etcd) else {
         return;
     };
-    let flagged: Vec<String> = flagged_peer_urls(given)
+    let flagged: Vec<String> = flagged_peer_urls(flags)
         .iter()
         .flatten()
         .map(Url::to_string)

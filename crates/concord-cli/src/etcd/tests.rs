@@ -7,7 +7,7 @@ use std::time::Duration;
 use concord_kv::Concord;
 use concord_kv::config::Start;
 
-use super::flags::Effect;
+use super::flag_table::Effect;
 use super::*;
 
 /// The flags of `etcd --help` of 3.5.1, and those of later releases of 3.5 and of 3.6.
@@ -34,10 +34,10 @@ fn plan(line: &str) -> Result<Plan, String> {
     };
     let variables: Vec<_> = variables.into_iter().filter_map(pair).collect();
     let arguments: Vec<_> = arguments.into_iter().map(str::to_owned).collect();
-    let Request::Start(given) = given::read(&arguments, &variables)? else {
+    let Request::Start(flags) = flags::read(&arguments, &variables)? else {
         return Err("no start".to_owned());
     };
-    Plan::new(&given, variables).map_err(|error| error.to_string())
+    Plan::new(&flags, variables).map_err(|error| error.to_string())
 }
 
 /// Writes a certificate and a key that everyone can read, and puts their directory in the place of `PKI`.
@@ -60,15 +60,15 @@ fn the_table_has_every_flag_of_etcd_once() {
     let names: Vec<&str> = OF_ETCD.split_whitespace().collect();
     assert!(names.len() > 130);
     for name in names {
-        assert!(flags::find(name).is_some(), "{name}");
+        assert!(flag_table::find(name).is_some(), "{name}");
     }
-    for flag in flags::all() {
+    for flag in flag_table::all() {
         assert_eq!(
-            flags::all().filter(|other| other.name == flag.name).count(),
+            flag_table::all().filter(|other| other.name == flag.name).count(),
             1,
             "{flag:?}"
         );
-        assert!(flags::help().contains(flag.name));
+        assert!(flag_table::help().contains(flag.name));
     }
 }
 
@@ -86,7 +86,7 @@ fn no_flag_that_protects_a_node_is_ignored() {
         "bcrypt",
         "san-",
     ];
-    for flag in flags::all().filter(|flag| words.iter().any(|word| flag.name.contains(word))) {
+    for flag in flag_table::all().filter(|flag| words.iter().any(|word| flag.name.contains(word))) {
         let is_ignored = matches!(flag.effect, Effect::Ignored(_));
         assert!(!is_ignored || flag.name.starts_with("discovery-"), "{flag:?}");
     }

@@ -13,7 +13,7 @@ use concord_kv::config::Founder;
 
 pub(super) use self::listeners::flagged_peer_urls;
 pub(super) use self::security::{CLIENTS, PEERS, Port};
-use super::given::{Given, Value};
+use super::flags::{Flags, Value};
 use super::values::{Url, duration, millis, number};
 use crate::config::Overrides;
 
@@ -41,7 +41,7 @@ const REQUEST_BYTES_MAX: u64 = 32 << 20;
 #[derive(Debug)]
 pub(super) struct Translation {
     pub(super) defaults: Overrides,
-    pub(super) flags: Overrides,
+    pub(super) overrides: Overrides,
     /// The id of the node if it has no data yet, or why it cannot start then. `None`: it chooses one.
     pub(super) first_id: Result<Option<u64>, String>,
     /// What the life cycle must know of a first member.
@@ -51,16 +51,16 @@ pub(super) struct Translation {
 }
 
 /// Returns the settings, or all errors in one line.
-pub(super) fn translate(given: &Given) -> Result<Translation, String> {
-    match as_far_as_possible(given) {
+pub(super) fn translate(flags: &Flags) -> Result<Translation, String> {
+    match as_far_as_possible(flags) {
         (translation, errors) if errors.is_empty() => Ok(translation),
         (_, errors) => Err(errors.join("; ")),
     }
 }
 
 /// Returns the quota of the flags. `None`: they give no valid one, or turn it off.
-pub(super) fn quota(given: &Given) -> Option<u64> {
-    number(given.get("quota-backend-bytes")?)
+pub(super) fn quota(flags: &Flags) -> Option<u64> {
+    number(flags.get("quota-backend-bytes")?)
         .ok()
         .filter(|bytes| *bytes > 0)
 }
@@ -72,38 +72,38 @@ pub(super) fn store_limit(quota: u64) -> u64 {
 }
 
 /// Returns the settings of the valid flags, and the errors of the others.
-pub(super) fn as_far_as_possible(given: &Given) -> (Translation, Vec<String>) {
+pub(super) fn as_far_as_possible(flags: &Flags) -> (Translation, Vec<String>) {
     let mut out = Translation {
         defaults: Overrides::new(),
-        flags: Overrides::new(),
+        overrides: Overrides::new(),
         first_id: Ok(None),
         founder: None,
-        notes: given.notes.clone(),
+        notes: flags.notes.clone(),
     };
     let lacks_peers =
-        listeners::peer_listeners(given).is_ok_and(|urls| urls.first().is_some_and(Url::is_file));
+        listeners::peer_listeners(flags).is_ok_and(|urls| urls.first().is_some_and(Url::is_file));
     for (key, text) in DEFAULTS {
         if !(lacks_peers && key.starts_with("peers.")) {
             out.imply(key, text);
         }
     }
-    let name = given.text("name").unwrap_or("default");
+    let name = flags.text("name").unwrap_or("default");
     out.imply("etcd.name", name);
     out.imply("data_dir", &format!("{name}.etcd"));
-    out.copy(given.get("data-dir"), "data_dir");
+    out.copy(flags.get("data-dir"), "data_dir");
     let steps = [
-        out.clients(given),
-        out.certificates(given, &CLIENTS),
-        out.tls_versions(given),
-        out.peers(given, name),
-        out.certificates(given, &PEERS),
-        out.tokens(given),
-        out.timing(given),
-        out.store(given),
-        out.compaction(given),
-        out.logging(given),
+        out.clients(flags),
+        out.certificates(flags, &CLIENTS),
+        out.tls_versions(flags),
+        out.peers(flags, name),
+        out.certificates(flags, &PEERS),
+        out.tokens(flags),
+        out.timing(flags),
+        out.store(flags),
+        out.compaction(flags),
+        out.logging(flags),
     ];
-    let errors = given
+    let errors = flags
         .refusals
         .iter()
         .cloned()
@@ -117,7 +117,7 @@ impl Translation {
     }
 
     fn set(&mut self, from: &Value, key: &str, text: impl ToString) {
-        self.flags.set(&from.source, key, Some(text));
+        self.overrides.set(&from.source, key, Some(text));
     }
 
     fn copy(&mut self, from: Option<&Value>, key: &str) {
@@ -128,13 +128,13 @@ impl Translation {
 
     fn set_list(&mut self, from: Option<&Value>, key: &str, values: &[impl ToString]) {
         match from {
-            Some(from) => self.flags.set_list(&from.source, key, values),
+            Some(from) => self.overrides.set_list(&from.source, key, values),
             None => self.defaults.set_list(IMPLIED, key, values),
         }
     }
 
-    fn timing(&mut self, given: &Given) -> Result<(), String> {
-        let (heartbeat, election) = (given.get("heartbeat-interval"), given.get("election-timeout"));
+    fn timing(&mut self, flags: &Flags) -> Result<(), String> {
+        let (heartbeat, election) = (flags.get("heartbeat-interval"), flags.get("election-timeout"));
         if let Some(either) = election.or(heartbeat) {
             let beat = heartbeat.map_or(Ok(100), number)?;
             let timeout = election.map_or(Ok(1_000), number)?;
@@ -159,7 +159,7 @@ impl Translation {
             ("watch-progress-notify-interval", "etcd.watch_progress"),
             ("warning-unary-request-duration", "logging.slow_request"),
         ] {
-            if let Some(value) = given.get(name)
+            if let Some(value) = flags.get(name)
                 && let length = duration(value)?
                 && !length.is_zero()
             {
@@ -169,7 +169,7 @@ impl Translation {
         Ok(())
     }
 
-    fn store(&mut self, given: &Given) -> Result<(), String> {
+    fn store(&mut self, flags: &Flags) -> Result<(), String> {
         self.imply("cluster.store_within_memory", "true");
         // For each of these, 0 selects the default.
         for (name, key) in [
@@ -180,7 +180,7 @@ impl Translation {
             ("bcrypt-cost", "auth.bcrypt_cost"),
             ("max-txn-ops", "etcd.txn_operations_max"),
         ] {
-            match given.get(name) {
+            match flags.get(name) {
                 Some(value) if name == "quota-backend-bytes" && value.text.starts_with('-') => {
                     self.notes
                         .push(value.wrong("is ignored: the memory of the members always limits the store"));
@@ -200,15 +200,15 @@ impl Translation {
         Ok(())
     }
 
-    fn compaction(&mut self, given: &Given) -> Result<(), String> {
-        let by_revision = match given.get("auto-compaction-mode") {
+    fn compaction(&mut self, flags: &Flags) -> Result<(), String> {
+        let by_revision = match flags.get("auto-compaction-mode") {
             Some(value) if value.text == "revision" => true,
             Some(value) if value.text != "periodic" => {
                 return Err(value.wrong("must be periodic or revision"));
             }
             Some(_) | None => false,
         };
-        let Some(value) = given.get("auto-compaction-retention") else {
+        let Some(value) = flags.get("auto-compaction-retention") else {
             return Ok(());
         };
         let keep = match number(value) {
@@ -229,8 +229,8 @@ impl Translation {
         Ok(())
     }
 
-    fn logging(&mut self, given: &Given) -> Result<(), String> {
-        if let Some(value) = given.get("log-level") {
+    fn logging(&mut self, flags: &Flags) -> Result<(), String> {
+        if let Some(value) = flags.get("log-level") {
             let level = match value.text.to_ascii_lowercase().as_str() {
                 "debug" => "debug",
                 "info" => "info",
@@ -240,13 +240,13 @@ impl Translation {
             };
             self.set(value, "logging.filter", level);
         }
-        match given.get("log-format") {
+        match flags.get("log-format") {
             Some(value) if value.text == "console" => self.set(value, "logging.format", "human"),
             Some(value) if value.text == "json" => self.copy(Some(value), "logging.format"),
             Some(value) => return Err(value.wrong("must be json or console")),
             None => {}
         }
-        if let Some(value) = given.get("wal-dir") {
+        if let Some(value) = flags.get("wal-dir") {
             self.notes.push(value.wrong(
                 "is only read to adopt the data of etcd: Concord keeps its log in the data directory",
             ));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use concord_input::value::items;
 use concord_kv::config::check_address;
 
-use super::given::Value;
+use super::flags::Value;
 
 /// A URL of a listener or a member.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

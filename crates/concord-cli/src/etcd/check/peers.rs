@@ -8,16 +8,16 @@ use concord_net::tls::{Trust, client_config};
 use futures::future::join_all;
 use serde_json::Value;
 
-use crate::etcd::given::Given;
+use crate::etcd::flags::Flags;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// Returns an obstacle for each member that still runs as etcd.
-pub(super) fn still_running(given: &Given, members: &[Record]) -> Vec<String> {
+pub(super) fn still_running(flags: &Flags, members: &[Record]) -> Vec<String> {
     let running = members
         .iter()
-        .zip(ask_all(given, members))
+        .zip(ask_all(flags, members))
         .filter(|(_, answer)| answer.is_some());
     let remedy = "stop etcd on all members first, because etcd and Concord cannot share a cluster";
     running
@@ -26,8 +26,8 @@ pub(super) fn still_running(given: &Given, members: &[Record]) -> Vec<String> {
 }
 
 /// Returns an obstacle for each voter that does not answer. `None` if no member answers.
-pub(super) fn silent_voters(given: &Given, members: &[Record]) -> Option<Vec<String>> {
-    let answers = ask_all(given, members);
+pub(super) fn silent_voters(flags: &Flags, members: &[Record]) -> Option<Vec<String>> {
+    let answers = ask_all(flags, members);
     // The database can have members that were removed.
     let current = answers.iter().flatten().next()?;
     let is_needed = |member: &Record| !member.is_learner && current.contains(&member.id);
@@ -52,9 +52,9 @@ fn shown(member: &Record) -> String {
 }
 
 /// Returns the ids that each member lists. Returns nothing if the certificates cannot be used.
-fn ask_all(given: &Given, members: &[Record]) -> Vec<Option<Vec<u64>>> {
+fn ask_all(flags: &Flags, members: &[Record]) -> Vec<Option<Vec<u64>>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let (Ok(runtime), Some(client)) = (runtime, client(given)) else {
+    let (Ok(runtime), Some(client)) = (runtime, client(flags)) else {
         return Vec::new();
     };
     let answers = runtime.block_on(join_all(members.iter().map(async |member| {
@@ -67,8 +67,8 @@ fn ask_all(given: &Given, members: &[Record]) -> Vec<Option<Vec<u64>>> {
     answers
 }
 
-fn client(given: &Given) -> Option<reqwest::Client> {
-    let path = |name| given.text(name).map(Path::new);
+fn client(flags: &Flags) -> Option<reqwest::Client> {
+    let path = |name| flags.text(name).map(Path::new);
     let for_dialing = path("peer-client-cert-file").zip(path("peer-client-key-file"));
     let identity = for_dialing.or_else(|| path("peer-cert-file").zip(path("peer-key-file")));
     let trust = path("peer-trusted-ca-file").map_or(Trust::Authorities(Vec::new()), Trust::File);
@@ -113,8 +113,8 @@ mod tests {
         });
         let ask = move || {
             (
-                still_running(&Given::default(), &members),
-                silent_voters(&Given::default(), &members).unwrap(),
+                still_running(&Flags::default(), &members),
+                silent_voters(&Flags::default(), &members).unwrap(),
             )
         };
         let (running, silent) = tokio::task::spawn_blocking(ask).await.unwrap();

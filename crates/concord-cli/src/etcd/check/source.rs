@@ -6,14 +6,14 @@ use concord_etcd::members::Record;
 use concord_net::tls::read_certificates;
 
 use super::Findings;
-use crate::etcd::given::Given;
+use crate::etcd::flags::Flags;
 use crate::etcd::stored_urls::address_of;
 
 impl Findings {
     /// Adds each source address from which another member would reject this one.
-    pub(super) fn add_sources(&mut self, given: &Given, members: &[Record]) {
-        let path = given.text("peer-client-cert-file");
-        let Some(path) = path.or_else(|| given.text("peer-cert-file")) else {
+    pub(super) fn add_sources(&mut self, flags: &Flags, members: &[Record]) {
+        let path = flags.text("peer-client-cert-file");
+        let Some(path) = path.or_else(|| flags.text("peer-cert-file")) else {
             return;
         };
         // The check of the flags reports a file that cannot be read.
@@ -21,7 +21,7 @@ impl Findings {
         let Some(facts) = certificates.first() else { return };
         let urls = members.iter().flat_map(|member| &member.peer_urls);
         let all: Vec<String> = urls.filter_map(|url| address_of(url)).collect();
-        let own = given.text("name").unwrap_or("default");
+        let own = flags.text("name").unwrap_or("default");
         let others = members.iter().filter(|member| member.name != own);
         let targets: Vec<String> = others
             .filter_map(|member| address_of(member.peer_urls.first()?))
@@ -65,7 +65,7 @@ impl Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::given::{Request, read};
+    use crate::etcd::flags::{Request, read};
 
     #[test]
     fn a_wildcard_that_covers_no_name_of_the_source_is_an_obstacle() {
@@ -80,15 +80,15 @@ mod tests {
         {
             let made = rcgen::generate_simple_self_signed([host.to_owned()]).unwrap();
             std::fs::write(&path, made.cert.pem()).unwrap();
-            let flags = [
+            let arguments = [
                 "--name=a".to_owned(),
                 format!("--peer-cert-file={}", path.display()),
             ];
-            let Ok(Request::Start(given)) = read(&flags, &[]) else {
-                panic!("{flags:?}")
+            let Ok(Request::Start(flags)) = read(&arguments, &[]) else {
+                panic!("{arguments:?}")
             };
             let mut found = Findings::default();
-            found.add_sources(&given, &members);
+            found.add_sources(&flags, &members);
             let counts = (found.obstacles.len(), found.warnings.len());
             assert_eq!(counts, (obstacles, warnings), "{host}: {found:?}");
         }

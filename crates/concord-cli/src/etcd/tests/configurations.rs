@@ -2,14 +2,14 @@
 
 use super::*;
 
-fn given_of(line: &str) -> Given {
+fn flags_of(line: &str) -> Flags {
     let arguments: Vec<_> = line
         .split_whitespace()
         .filter(|word| word.starts_with('-'))
         .map(str::to_owned)
         .collect();
-    match given::read(&arguments, &[]).unwrap() {
-        Request::Start(given) => given,
+    match flags::read(&arguments, &[]).unwrap() {
+        Request::Start(flags) => flags,
         Request::Help | Request::Version => panic!("no start"),
     }
 }
@@ -17,9 +17,9 @@ fn given_of(line: &str) -> Given {
 /// Starts a node in the directory `PKI/data`.
 async fn start(line: &str, directory: &Path) -> Concord {
     let line = format!("--data-dir=PKI/data {line}").replace("PKI", directory.to_str().unwrap());
-    let (given, mut config) = (given_of(&line), plan(&line).unwrap().loaded.values);
-    self_signed::provide(&given).unwrap();
-    stored_urls::apply(&given, &mut config, false);
+    let (flags, mut config) = (flags_of(&line), plan(&line).unwrap().loaded.values);
+    self_signed::provide(&flags).unwrap();
+    stored_urls::apply(&flags, &mut config, false);
     let db = Concord::open(node_of(&config)).await.unwrap();
     db.wait_until_ready(Duration::from_secs(60)).await.unwrap();
     db
@@ -103,10 +103,10 @@ fn a_file_means_what_it_means_to_etcd() {
 fn all_obstacles_are_listed_at_once() {
     let [pki, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let base = with_certificates(KUBEADM, pki.path());
-    assert_eq!(obstacles::all(&given_of(&base)), [""; 0]);
+    assert_eq!(obstacles::all(&flags_of(&base)), [""; 0]);
     let wrong = "--proxy=on --cors=a --log-level=x --client-crl-file=PKI/cert.pem --peer-trusted-ca-file=PKI/cert.pem \
                  --initial-cluster=cp1=https://10.0.0.1:2380,cp2=https://10.0.0.2:2380";
-    let found = obstacles::all(&given_of(&format!(
+    let found = obstacles::all(&flags_of(&format!(
         "{base} {}",
         with_certificates(wrong, other.path())
     )));
@@ -165,7 +165,7 @@ fn a_member_that_its_peers_would_reject_does_not_start() {
             true,
         ),
     ] {
-        let checked = obstacles::check_own_host(&given_of(&line), &plan(&line).unwrap().loaded.values.node);
+        let checked = obstacles::check_own_host(&flags_of(&line), &plan(&line).unwrap().loaded.values.node);
         assert_eq!(checked.is_ok(), starts, "{line}");
     }
 }

@@ -7,7 +7,7 @@ use concord_net::tls::TlsSettings;
 
 use super::Translation;
 use super::listeners::peer_listeners;
-use crate::etcd::given::{Given, Value};
+use crate::etcd::flags::{Flags, Value};
 use crate::etcd::values::{Url, duration, millis, number, urls};
 
 /// The flags and settings for the TLS of clients or of peers.
@@ -51,23 +51,23 @@ pub(in crate::etcd) const PEERS: Port = Port {
 };
 
 impl Port {
-    fn get<'a>(&self, given: &'a Given, flag: &str) -> Option<&'a Value> {
-        given.get(&format!("{}{flag}", self.prefix))
+    fn get<'a>(&self, flags: &'a Flags, flag: &str) -> Option<&'a Value> {
+        flags.get(&format!("{}{flag}", self.prefix))
     }
 
     /// Returns the URLs at which the port uses TLS. The translation of the listeners reports wrong URLs.
-    pub(in crate::etcd) fn secure_urls(&self, given: &Given) -> Vec<Url> {
+    pub(in crate::etcd) fn secure_urls(&self, flags: &Flags) -> Vec<Url> {
         let mut all = if *self == PEERS {
             let uses_tls = |all: &Vec<Url>| all.first().is_some_and(|url| url.is_secure && !url.is_file());
-            peer_listeners(given).ok().filter(uses_tls).unwrap_or_default()
+            peer_listeners(flags).ok().filter(uses_tls).unwrap_or_default()
         } else {
-            let flags = [
+            let names = [
                 "listen-client-urls",
                 "listen-client-http-urls",
                 "listen-metrics-urls",
             ];
-            flags
-                .map(|flag| urls(given.get(flag)).unwrap_or_default())
+            names
+                .map(|flag| urls(flags.get(flag)).unwrap_or_default())
                 .concat()
         };
         all.retain(|url| url.is_secure);
@@ -75,27 +75,27 @@ impl Port {
     }
 
     /// Returns the files that the flags name, if the port uses them.
-    pub(in crate::etcd) fn files(&self, given: &Given) -> Option<TlsSettings> {
-        let path = |flag| self.get(given, flag).map(|value| PathBuf::from(&value.text));
+    pub(in crate::etcd) fn files(&self, flags: &Flags) -> Option<TlsSettings> {
+        let path = |flag| self.get(flags, flag).map(|value| PathBuf::from(&value.text));
         let files = TlsSettings {
             certificate: path("cert-file")?,
             key: path("key-file")?,
             ca: path("trusted-ca-file"),
         };
-        Some(files).filter(|_| !self.secure_urls(given).is_empty())
+        Some(files).filter(|_| !self.secure_urls(flags).is_empty())
     }
 
     /// Returns the files of the self-signed certificate, if the port uses one. As in etcd, named files have priority.
-    pub(in crate::etcd) fn self_signed(&self, given: &Given) -> Option<TlsSettings> {
+    pub(in crate::etcd) fn self_signed(&self, flags: &Flags) -> Option<TlsSettings> {
         let is_named = self
-            .get(given, "cert-file")
-            .or(self.get(given, "key-file"))
+            .get(flags, "cert-file")
+            .or(self.get(flags, "key-file"))
             .is_some();
-        if is_named || self.get(given, "auto-tls")?.text != "true" || self.secure_urls(given).is_empty() {
+        if is_named || self.get(flags, "auto-tls")?.text != "true" || self.secure_urls(flags).is_empty() {
             return None;
         }
-        let default = format!("{}.etcd", given.text("name").unwrap_or("default"));
-        let directory = Path::new(given.text("data-dir").unwrap_or(&default))
+        let default = format!("{}.etcd", flags.text("name").unwrap_or("default"));
+        let directory = Path::new(flags.text("data-dir").unwrap_or(&default))
             .join("fixtures")
             .join(self.name);
         Some(TlsSettings::new(
@@ -104,31 +104,31 @@ impl Port {
         ))
     }
 
-    fn restrictions<'a>(&self, given: &'a Given) -> Vec<(&'a Value, &'static str)> {
+    fn restrictions<'a>(&self, flags: &'a Flags) -> Vec<(&'a Value, &'static str)> {
         let asked = self
             .restrictions
             .iter()
-            .filter(|(flag, _)| !flag.ends_with("-auth") || given.is_on(flag));
+            .filter(|(flag, _)| !flag.ends_with("-auth") || flags.is_on(flag));
         asked
-            .filter_map(|(flag, key)| Some((given.get(flag)?, *key)))
+            .filter_map(|(flag, key)| Some((flags.get(flag)?, *key)))
             .collect()
     }
 
-    fn require<'a>(&self, given: &'a Given, flag: &str, user: &str) -> Result<&'a Value, String> {
-        self.get(given, flag)
+    fn require<'a>(&self, flags: &'a Flags, flag: &str, user: &str) -> Result<&'a Value, String> {
+        self.get(flags, flag)
             .ok_or_else(|| format!("{user} needs --{}{flag}", self.prefix))
     }
 }
 
 impl Translation {
-    pub(super) fn certificates(&mut self, given: &Given, port: &Port) -> Result<(), String> {
-        let (Port { name, section, .. }, restrictions) = (port, port.restrictions(given));
-        if port.secure_urls(given).is_empty() {
+    pub(super) fn certificates(&mut self, flags: &Flags, port: &Port) -> Result<(), String> {
+        let (Port { name, section, .. }, restrictions) = (port, port.restrictions(flags));
+        if port.secure_urls(flags).is_empty() {
             // In etcd too, the scheme of a URL decides.
             for value in restrictions
                 .iter()
                 .map(|(value, _)| *value)
-                .chain(port.get(given, "cert-file"))
+                .chain(port.get(flags, "cert-file"))
             {
                 self.notes
                     .push(value.wrong(format!("has no effect: no URL for {name}s has the scheme https")));
@@ -139,20 +139,20 @@ impl Translation {
         if *port == PEERS {
             self.imply("peers.tls.node_ids", "false");
         }
-        if let Some(files) = port.self_signed(given) {
-            return self.self_signed(given, port, &files);
+        if let Some(files) = port.self_signed(flags) {
+            return self.self_signed(flags, port, &files);
         }
         let url = format!("an https URL for {name}s");
         self.copy(
-            Some(port.require(given, "cert-file", &url)?),
+            Some(port.require(flags, "cert-file", &url)?),
             &format!("{section}.certificate"),
         );
         self.copy(
-            Some(port.require(given, "key-file", &url)?),
+            Some(port.require(flags, "key-file", &url)?),
             &format!("{section}.key"),
         );
         for (value, key) in restrictions {
-            port.require(given, "trusted-ca-file", &value.source)?;
+            port.require(flags, "trusted-ca-file", &value.source)?;
             self.copy(Some(value), key);
             if key.ends_with(".revocations") {
                 // etcd reads the list for each connection.
@@ -160,23 +160,23 @@ impl Translation {
             }
         }
         if *port == PEERS {
-            port.require(given, "trusted-ca-file", &url)?;
+            port.require(flags, "trusted-ca-file", &url)?;
             self.copy(
-                given.get("peer-client-cert-file"),
+                flags.get("peer-client-cert-file"),
                 "peers.tls.outgoing_certificate",
             );
-            self.copy(given.get("peer-client-key-file"), "peers.tls.outgoing_key");
+            self.copy(flags.get("peer-client-key-file"), "peers.tls.outgoing_key");
             self.imply("peers.tls.check_host", "true");
-            let checks_source = !given.is_on("peer-skip-client-san-verification");
+            let checks_source = !flags.is_on("peer-skip-client-san-verification");
             self.imply("peers.tls.check_source", &checks_source.to_string());
         }
         Ok(())
     }
 
-    fn self_signed(&mut self, given: &Given, port: &Port, files: &TlsSettings) -> Result<(), String> {
+    fn self_signed(&mut self, flags: &Flags, port: &Port, files: &TlsSettings) -> Result<(), String> {
         let Port { prefix, section, .. } = port;
         let sources: Vec<&str> = port
-            .restrictions(given)
+            .restrictions(flags)
             .iter()
             .map(|(value, _)| value.source.as_str())
             .collect();
@@ -186,7 +186,7 @@ impl Translation {
                 sources.join(" and ")
             ));
         }
-        crate::etcd::self_signed::years(given)?;
+        crate::etcd::self_signed::years(flags)?;
         self.imply(
             &format!("{section}.certificate"),
             &files.certificate.to_string_lossy(),
@@ -198,12 +198,12 @@ impl Translation {
         Ok(())
     }
 
-    pub(super) fn tls_versions(&mut self, given: &Given) -> Result<(), String> {
-        if CLIENTS.secure_urls(given).is_empty() {
+    pub(super) fn tls_versions(&mut self, flags: &Flags) -> Result<(), String> {
+        if CLIENTS.secure_urls(flags).is_empty() {
             return Ok(());
         }
-        self.copy(given.get("cipher-suites"), "http.tls.cipher_suites");
-        match given.get("tls-min-version") {
+        self.copy(flags.get("cipher-suites"), "http.tls.cipher_suites");
+        match flags.get("tls-min-version") {
             Some(value) if value.text == "TLS1.3" => self.set(value, "http.tls.cipher_suites", "none"),
             Some(value) if value.text != "TLS1.2" => return Err(value.wrong("must be TLS1.2 or TLS1.3")),
             Some(_) | None => {}
@@ -211,9 +211,9 @@ impl Translation {
         Ok(())
     }
 
-    pub(super) fn tokens(&mut self, given: &Given) -> Result<(), String> {
+    pub(super) fn tokens(&mut self, flags: &Flags) -> Result<(), String> {
         self.imply("etcd.builtin_roles", "false");
-        match given
+        match flags
             .get("auth-token")
             .map(|value| (value, items(&value.text).next()))
         {
@@ -221,7 +221,7 @@ impl Translation {
             Some((_, Some("simple"))) | None => {}
             Some((value, _)) => return Err(value.wrong("must begin with simple or jwt")),
         }
-        if let Some(value) = given.get("auth-token-ttl")
+        if let Some(value) = flags.get("auth-token-ttl")
             && number(value)? > 0
         {
             self.set(value, "etcd.token_ttl", number(value)?);

@@ -4,18 +4,18 @@ use concord_core::ids::NodeId;
 use concord_etcd::members::{member_id, member_id_of_etcd};
 use concord_kv::config::Founder;
 
-use super::{Given, Members, Translation, Url};
+use super::{Flags, Members, Translation, Url};
 
 impl Translation {
     /// Sets the seeds. As in etcd, only a node without data needs a list that fits.
     pub(super) fn cluster(
         &mut self,
-        given: &Given,
+        flags: &Flags,
         name: &str,
         members: &Members,
         mut own: Vec<Url>,
     ) -> Result<(), String> {
-        let joins = match given.get("initial-cluster-state") {
+        let joins = match flags.get("initial-cluster-state") {
             Some(value) if value.text == "existing" => true,
             Some(value) if value.text != "new" => return Err(value.wrong("must be new or existing")),
             Some(_) | None => false,
@@ -24,14 +24,14 @@ impl Translation {
         let seeds: Vec<String> = others
             .filter_map(|(_, urls)| Some(urls.first()?.reached()))
             .collect();
-        let is_forced = given.is_on("force-new-cluster");
+        let is_forced = flags.is_on("force-new-cluster");
         match (joins, seeds.len()) {
             _ if is_forced => {}
             (true, 0) => self
-                .flags
+                .overrides
                 .set("--initial-cluster-state", "peers.wait", Some(true)),
             (false, 1) => {}
-            _ => self.set_list(given.get("initial-cluster"), "peers.seeds", &seeds),
+            _ => self.set_list(flags.get("initial-cluster"), "peers.seeds", &seeds),
         }
         let mut listed = members.get(name).cloned().unwrap_or_default();
         let texts: Vec<String> = listed.iter().map(Url::to_string).collect();
@@ -52,7 +52,7 @@ impl Translation {
         } else if joins && seeds.is_empty() {
             Err("--initial-cluster-state existing needs other members in --initial-cluster".to_owned())
         } else {
-            self.founder = (!joins).then(|| founder(given, &texts));
+            self.founder = (!joins).then(|| founder(flags, &texts));
             Ok(self
                 .founder
                 .as_ref()
@@ -62,12 +62,12 @@ impl Translation {
     }
 }
 
-fn founder(given: &Given, urls: &[String]) -> Founder {
-    let token = given.text("initial-cluster-token").unwrap_or("etcd-cluster");
+fn founder(flags: &Flags, urls: &[String]) -> Founder {
+    let token = flags.text("initial-cluster-token").unwrap_or("etcd-cluster");
     let ids = [member_id(urls, token), member_id_of_etcd(urls, token)].map(NodeId::new);
     let mut founder = Founder::new(ids.to_vec(), member_id(&[], token));
     // Without these flags, it is a single node for development, which starts at once.
-    let flags = ["initial-cluster", "initial-advertise-peer-urls"];
-    founder.may_have_peers = flags.iter().any(|name| given.get(name).is_some());
+    let names = ["initial-cluster", "initial-advertise-peer-urls"];
+    founder.may_have_peers = names.iter().any(|name| flags.get(name).is_some());
     founder
 }
