@@ -42,8 +42,8 @@ is `listen` under `[http]`. Its variable is `CONCORD_` and its name in capitals,
 Concord rejects unknown, contradictory and unused settings. `concord config check` reports all errors and warnings, and
 `concord config show` prints the settings that would apply.
 
-Write durations as `500ms`, `30s`, `5m` or `1h`, and sizes in bytes or as `16MiB`. In the environment, separate the
-items of a list with commas. A duration without a unit is in seconds.
+Write durations as `500ms`, `30s`, `5m` or `1h`, and sizes in bytes or with `KiB`, `MiB`, `GiB` or `TiB`, as in `16MiB`.
+In the environment, separate the items of a list with commas. A duration without a unit is in seconds.
 
 Defaults are those of the profile `dev`, unless they name `prod`. `concord config reference` generates this page.
 ";
@@ -59,8 +59,8 @@ const TAIL: &str = "
 These rules apply to settings, to the variables of the client, to contexts, and to files with secrets, certificates,
 records and transactions.
 
-- **Encoding.** A file is UTF-8 or UTF-16, with or without a byte order mark, and with LF or CRLF. Any other encoding is
-  an error that names the line.
+- **Encoding.** A file is UTF-8, or UTF-16 with a byte order mark, and has LF or CRLF. Any other encoding, and a zero
+  byte, is an error that names the line. Only the cluster secret, the audit secret and a password can have zero bytes.
 - **Values.** Spaces, invisible characters and quotes around a value are removed. In a variable, a word that starts with
   `#` begins a comment, unless a digit follows it. A variable that has nothing else is not set.
 - **Paths.** `~` or `$HOME` at the start is the home directory. Concord replaces no other variable, and rejects a path

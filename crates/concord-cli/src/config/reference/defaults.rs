@@ -131,12 +131,9 @@ fn literal(key: &str, value: &Raw) -> String {
     if let Raw::Number(digits) = value
         && key.contains("bytes")
         && let Ok(bytes) = digits.parse::<u64>()
+        && let Some(size) = concord_input::size::literal(bytes)
     {
-        for (unit, shift) in [("GiB", 30_u32), ("MiB", 20), ("KiB", 10)] {
-            if bytes != 0 && bytes.trailing_zeros() >= shift {
-                return format!("`\"{}{unit}\"`", bytes >> shift);
-            }
-        }
+        return format!("`\"{size}\"`");
     }
     format!("`{}`", file::written(value))
 }

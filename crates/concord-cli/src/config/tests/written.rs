@@ -131,11 +131,8 @@ fn the_root_token_may_have_a_line_feed_and_an_error_names_its_variable() {
 #[test]
 fn a_file_may_be_utf_16_and_another_encoding_is_named_with_its_line() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(
-        file.path(),
-        concord_input::text::Encoding::of(b"\xff\xfe").encode("node_id = 7\r\n"),
-    )
-    .unwrap();
+    let units = "\u{feff}node_id = 7\r\n".encode_utf16();
+    std::fs::write(file.path(), units.flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
     assert_eq!(
         Loader::new()
             .file(file.path())
