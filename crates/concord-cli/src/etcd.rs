@@ -20,9 +20,7 @@ mod translate;
 mod values;
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use concord_kv::Config;
 use concord_kv::config::{EtcdConfig, Founder};
@@ -65,16 +63,6 @@ pub(crate) fn run(arguments: Vec<OsString>) -> Result<Option<(EtcdCommand, Loade
     let mut out = Out::new(Output::Table);
     out.bytes(text.as_bytes())?;
     out.flush().map(|()| None)
-}
-
-/// Prints an error of `concord etcd`, and returns its exit code.
-pub fn print_etcd_error(error: &CliError) -> ExitCode {
-    let (text, code) = error.report(false);
-    if !text.is_empty() {
-        // If standard error is closed, the exit code still reports the failure.
-        let _ = writeln!(std::io::stderr(), "{text}");
-    }
-    code
 }
 
 /// The settings of a start.

@@ -31,7 +31,7 @@ pub use self::args::{Output, ServeArgs};
 pub use self::config::{DirectorySettings, Loaded, Loader};
 pub use self::error::{CliError, Exit};
 pub use self::escape::shown;
-pub use self::etcd::{EtcdCommand, print_etcd_error};
+pub use self::etcd::EtcdCommand;
 pub use self::node::{NodeCommand, StartCommand};
 pub use self::output::Out;
 pub use self::run::{main, print_error};

@@ -36,7 +36,7 @@ use concord_kv::interface::directory::check_other_views;
 pub fn main(has_etcd: bool) -> ControlFlow<ExitCode, NodeCommand> {
     // The flags of etcd have the forms of Go, which the parser of the other commands does not read.
     let outcome = match etcd::arguments(std::env::args_os()) {
-        Some(arguments) => run_etcd(arguments, has_etcd).map_err(|error| etcd::print_etcd_error(&error)),
+        Some(arguments) => run_etcd(arguments, has_etcd).map_err(|error| print_error(&error, false)),
         None => parse_and_run(),
     };
     match outcome {

@@ -15,13 +15,11 @@ pub(crate) fn main() -> ExitCode {
         ControlFlow::Continue(command) => command,
         ControlFlow::Break(code) => return code,
     };
-    // None of these commands has `--output`.
-    let print = |error| print_error(&error, false);
     let ended = match command {
-        NodeCommand::Start(command, loaded) => start::run(&command.into(), *loaded).map_err(print),
-        NodeCommand::Serve(args) => serve::run(&args).map_err(print),
-        NodeCommand::Etcd(command, loaded) => start::run_as_etcd(&command.into(), *loaded)
-            .map_err(|error| concord_cli::print_etcd_error(&error)),
+        NodeCommand::Start(command, loaded) => start::run(&command.into(), *loaded),
+        NodeCommand::Serve(args) => serve::run(&args),
+        NodeCommand::Etcd(command, loaded) => start::run_as_etcd(&command.into(), *loaded),
     };
-    ended.err().unwrap_or(ExitCode::SUCCESS)
+    // None of these commands has `--output`.
+    ended.map_or_else(|error| print_error(&error, false), |()| ExitCode::SUCCESS)
 }
