@@ -110,14 +110,18 @@ fn lease_commands() -> Vec<(&'static str, Command)> {
     ]
 }
 
-fn requests() -> Vec<(String, Request)> {
+fn idempotent() -> Request {
     let lease = LeaseId::new(300);
-    let mut idempotent = Request::from(Command::LeaseKeepAlive { lease });
-    idempotent.idempotency = Some(Idempotency::Key(IdempotencyKey::new("name").unwrap()));
+    let mut request = Request::from(Command::LeaseKeepAlive { lease });
+    request.idempotency = Some(Idempotency::Key(IdempotencyKey::new("name").unwrap()));
+    request
+}
+
+fn requests() -> Vec<(String, Request)> {
     let plain = commands()
         .into_iter()
         .map(|(name, command)| (name, Request::from(command)));
-    plain.chain([("idempotent".to_owned(), idempotent)]).collect()
+    plain.chain([("idempotent".to_owned(), idempotent())]).collect()
 }
 
 fn txn_commands() -> Vec<(&'static str, Command)> {
@@ -351,7 +355,7 @@ fn store() -> Store {
             return_previous: false,
         },
     ];
-    golden::store_after(commands.into_iter().chain([idempotent()]))
+    golden::store_after(commands.into_iter().map(Request::from).chain([idempotent()]))
 }
 
 /// Everything by name, as it is written now.

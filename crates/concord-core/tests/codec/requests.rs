@@ -83,8 +83,13 @@ fn store() -> Store {
     store
 }
 
+const NO_REQUESTS: [(&str, Request); 0] = [];
+
 fn written() -> BTreeMap<String, Vec<u8>> {
-    let mut all = golden::messages::<&str>([], [("forgotten", Reply::Rejected(Rejection::WriteForgotten))]);
+    let mut all = golden::messages(
+        NO_REQUESTS,
+        [("forgotten", Reply::Rejected(Rejection::WriteForgotten))],
+    );
     all.extend(requests().map(|(name, request)| (format!("request {name}"), request.to_bytes().to_vec())));
     golden::add_snapshot("snapshot chunk", &store(), &mut all);
     all
@@ -102,9 +107,9 @@ fn golden_bytes_of_requests_are_written_and_read_as_ever() {
             Ok(request)
         );
     }
-    golden::assert_read::<&str>(
+    golden::assert_read(
         &committed,
-        [],
+        NO_REQUESTS,
         [("forgotten", Reply::Rejected(Rejection::WriteForgotten))],
     );
     let restored = golden::restored(&committed, "snapshot chunk 0");
