@@ -52,7 +52,6 @@ pub use self::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
 pub use self::event::{AdminRequest, Audited, Facts, PolicyRequest, revision_of};
 pub use self::filter::Filter;
 pub use self::gaps::is_gap_warning;
-pub use self::operation::metric_name;
 pub use self::origin::{Origin, StreamOrigin, carried, scope};
 pub use self::outcome::{RequestError, Unrecorded};
 pub use self::read::{Lines, Place};

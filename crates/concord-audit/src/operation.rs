@@ -6,15 +6,9 @@ use concord_auth::Action;
 /// The operation in the lines of callers without a valid token.
 pub(super) const TURNED_AWAY: &str = "authenticate";
 
-/// Returns the name of an operation in metrics, traces, events and the log of slow requests.
-#[must_use]
-pub const fn metric_name(operation: Action) -> &'static str {
-    operation.metric_name()
-}
-
 /// Returns whether `name` is the main or the second name of the operation with this main name.
 pub(crate) fn is_named(operation: &str, name: &str) -> bool {
-    let is_second = |action: &Action| metric_name(*action) == name && action.name() == operation;
+    let is_second = |action: &Action| action.metric_name() == name && action.name() == operation;
     operation == name || Action::ALL.iter().any(is_second)
 }
 
@@ -28,7 +22,7 @@ mod tests {
     fn no_name_belongs_to_two_operations() {
         let mut owners = BTreeMap::new();
         for action in Action::ALL {
-            for name in [action.name(), metric_name(action)] {
+            for name in [action.name(), action.metric_name()] {
                 assert_eq!(*owners.entry(name).or_insert(action), action, "{name}");
                 assert!(is_named(action.name(), name), "{name}");
             }

@@ -22,7 +22,7 @@ pub enum Unrecorded {
 
 impl Unrecorded {
     /// Returns the kind of the error that the caller receives.
-    pub const fn kind(self) -> ErrorKind {
+    pub(crate) const fn kind(self) -> ErrorKind {
         match self {
             Self::NotPerformed => ErrorKind::Overloaded,
             Self::Performed => ErrorKind::OutcomeUnknown,

@@ -68,23 +68,8 @@ impl LogFiles {
         read::verify(&self.dir, self.keys.clone(), noted, is_copy)
     }
 
-    /// Returns one page of matching lines, and the place where the next page starts.
-    ///
-    /// # Errors
-    ///
-    /// If a file cannot be read.
-    pub fn page(
-        &self,
-        filter: &Filter,
-        oldest_first: bool,
-        limit: usize,
-        after: Option<Place>,
-    ) -> io::Result<Lines> {
-        Ok(self.search(filter, oldest_first, limit, after)?.0)
-    }
-
-    /// Returns the same as [`Self::page`], and a warning for each reason why matching requests may be missing from it.
-    /// Only the first page has the warnings that concern the whole log.
+    /// Returns one page of matching lines, the place where the next page starts, and a warning for each reason why
+    /// matching requests may be missing. Only the first page has the warnings that concern the whole log.
     ///
     /// # Errors
     ///

@@ -169,7 +169,7 @@ pub enum AdminAction {
 impl ReadAction {
     /// Returns the stable name of the read in audit lines.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
             Self::Scan => "scan",
@@ -397,7 +397,7 @@ impl Request for concord_core::request::Request {
 impl Read<'_> {
     /// Returns the kind of the read.
     #[must_use]
-    pub const fn kind(&self) -> ReadAction {
+    pub(crate) const fn kind(&self) -> ReadAction {
         match self {
             Self::Get(_) | Self::GetMany(_) => ReadAction::Get,
             Self::History(_) => ReadAction::History,

@@ -25,12 +25,6 @@ pub struct Authorized<T> {
 }
 
 impl<T> Authorized<T> {
-    /// Returns the request.
-    #[must_use]
-    pub const fn request(&self) -> &T {
-        &self.request
-    }
-
     /// Returns the request and drops the proof.
     #[must_use]
     pub fn into_request(self) -> T {
@@ -141,7 +135,10 @@ impl fmt::Debug for Spot {
 /// # Errors
 ///
 /// If the principal lacks a permission.
-#[expect(clippy::result_large_err, reason = "released signature")]
+#[expect(
+    clippy::result_large_err,
+    reason = "only a refusal has one, and it names the missing right"
+)]
 pub fn authorize<T: Request>(principal: &Principal, request: T) -> Result<Authorized<T>, Denied> {
     authorize_or_return(principal, request).map_err(|(denied, _)| denied)
 }
@@ -152,7 +149,10 @@ pub fn authorize<T: Request>(principal: &Principal, request: T) -> Result<Author
 /// # Errors
 ///
 /// If the principal lacks a permission.
-#[expect(clippy::result_large_err, reason = "released signature")]
+#[expect(
+    clippy::result_large_err,
+    reason = "only a refusal has one, and it names the missing right"
+)]
 pub fn authorize_or_return<T: Request>(
     principal: &Principal,
     request: T,

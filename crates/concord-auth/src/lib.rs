@@ -90,6 +90,6 @@ pub use permission::{Permission, Permissions};
 pub use policy::{Edit, Policy, PolicyError, Records};
 pub use principal::{BuiltinRole, Principal};
 pub use rights::{Place, Rights};
-pub use seal::{SEAL_KEY_BYTES, SealKey};
+pub use seal::SealKey;
 pub use shared::SharedRights;
 pub use token::{Secret, TokenHash, TokenId, Unauthorized, without_secrets};

@@ -90,7 +90,7 @@ impl PasswordHash {
     /// # Errors
     ///
     /// If the password is too long.
-    pub fn new(password: &str, salt: [u8; SALT_BYTES]) -> Result<Self, InvalidPassword> {
+    pub(crate) fn new(password: &str, salt: [u8; SALT_BYTES]) -> Result<Self, InvalidPassword> {
         let cost = Cost::DEFAULT;
         match password.len() {
             0..=PASSWORD_BYTES_MAX => Ok(Self {
@@ -155,7 +155,7 @@ impl PasswordHash {
 
     /// Reads a bcrypt hash such as `$2a$10$...`. Returns `None` if it is malformed or its cost is above 16.
     #[must_use]
-    pub fn from_bcrypt(text: &[u8]) -> Option<Self> {
+    pub(crate) fn from_bcrypt(text: &[u8]) -> Option<Self> {
         let parts: Vec<&str> = str::from_utf8(text).ok()?.split('$').collect();
         let ["", "2a" | "2b" | "2y", cost, rest] = parts[..] else {
             return None;
@@ -173,7 +173,7 @@ impl PasswordHash {
 
     /// Returns the text of a bcrypt hash, and `None` for any other.
     #[must_use]
-    pub fn to_bcrypt(&self) -> Option<String> {
+    pub(crate) fn to_bcrypt(&self) -> Option<String> {
         let hash = self.hash.first_chunk::<BCRYPT_HASH_BYTES>()?;
         let (salt, hash) = (BCRYPT_BASE64.encode(self.salt), BCRYPT_BASE64.encode(hash));
         (self.cost.memory_kib == BCRYPT).then(|| format!("$2a${:02}${salt}{hash}", self.cost.passes))
@@ -182,7 +182,7 @@ impl PasswordHash {
     /// Returns a hash that no password has. The verification of an unknown user uses it, so that the time of the
     /// answer does not show whether a user exists.
     #[must_use]
-    pub const fn of_nobody() -> Self {
+    pub(crate) const fn of_nobody() -> Self {
         Self {
             cost: Cost::DEFAULT,
             salt: [0; SALT_BYTES],

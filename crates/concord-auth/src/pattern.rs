@@ -103,7 +103,7 @@ impl Pattern {
 
     /// Returns the text of the pattern. For a range it is a description such as `[a, c)`, which cannot be parsed.
     #[must_use]
-    pub fn as_bytes(&self) -> &[u8] {
+    pub(crate) fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Form::Text(text) | Form::Range { shown: text, .. } => text,
         }
@@ -138,19 +138,6 @@ impl Pattern {
         }
     }
 
-    /// Returns the literal prefix of the pattern. Every matching key starts with it.
-    #[must_use]
-    pub fn literal(&self) -> &[u8] {
-        match &self.0 {
-            Form::Text(text) => literal_of(text),
-            Form::Range { start, end, .. } => {
-                let end = end.as_deref().unwrap_or_default();
-                let same = start.iter().zip(end).take_while(|(one, other)| one == other);
-                start.get(..same.count()).unwrap_or_default()
-            }
-        }
-    }
-
     /// Returns the literal prefix and the rest of a pattern that is no range.
     pub(crate) fn parts(&self) -> (&[u8], &[u8]) {
         let text = self.as_bytes();
@@ -159,7 +146,7 @@ impl Pattern {
 
     /// Returns whether the whole key matches.
     #[must_use]
-    pub fn matches(&self, key: &[u8]) -> bool {
+    pub(crate) fn matches(&self, key: &[u8]) -> bool {
         match &self.0 {
             Form::Text(text) => matches(text, key),
             Form::Range { start, end, .. } => {
@@ -170,8 +157,8 @@ impl Pattern {
 
     /// Returns whether every key of a range matches. For a pattern with bytes after its first `*` the answer is
     /// `false`, which is the safe side.
-    #[must_use]
-    pub fn covers(&self, range: &KeyRange) -> bool {
+    #[cfg(test)]
+    pub(crate) fn covers(&self, range: &KeyRange) -> bool {
         self.range().is_some_and(|own| own.intersection(range) == *range)
     }
 }
@@ -368,7 +355,6 @@ mod tests {
         ] {
             assert_eq!(keys.matches(key.as_bytes()), is_inside, "{key}");
         }
-        assert_eq!(keys.literal(), b"a");
         assert!(keys.covers(&KeyRange::prefix("ac")));
         assert!(!keys.covers(&KeyRange::from("ac")));
         assert!(

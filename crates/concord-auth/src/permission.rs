@@ -17,7 +17,7 @@ pub enum Permission {
 
 impl Permission {
     /// All permissions, in order.
-    pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Delete, Self::Admin];
+    pub(crate) const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Delete, Self::Admin];
 
     /// Returns the name of the permission in every interface.
     #[must_use]
@@ -88,19 +88,19 @@ impl Permissions {
 
     /// Returns the permissions of this set that are not in the other.
     #[must_use]
-    pub const fn without(self, other: Self) -> Self {
+    pub(crate) const fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
     /// Returns the set as bits for storage: read 1, write 2, delete 4, admin 8.
     #[must_use]
-    pub const fn bits(self) -> u8 {
+    pub(crate) const fn bits(self) -> u8 {
         self.0
     }
 
     /// Returns the set for stored bits. `None` if a bit is unknown.
     #[must_use]
-    pub const fn from_bits(bits: u8) -> Option<Self> {
+    pub(crate) const fn from_bits(bits: u8) -> Option<Self> {
         if bits & !Self::ALL.0 == 0 {
             Some(Self(bits))
         } else {

@@ -48,7 +48,6 @@ pub use succession::KeptPasts;
 pub use tenant::{
     InvalidTenantId, NewTenant, RESERVED_TENANT_IDS, TENANT_ID_BYTES_MAX, TenantId, TenantInfo,
 };
-pub use user::LOGINS_PER_USER_MAX;
 
 use crate::name::Name;
 use crate::pattern::Pattern;
@@ -61,15 +60,15 @@ use stored::{StoredRole, StoredToken, Totals};
 /// The maximum number of tokens. Each secret of a token counts.
 pub const TOKENS_MAX: u64 = 100_000;
 /// The maximum number of tenants.
-pub const TENANTS_MAX: u64 = 100_000;
+pub(crate) const TENANTS_MAX: u64 = 100_000;
 /// The maximum number of custom roles, including those of tenants.
-pub const ROLES_MAX: u64 = 100_000;
+pub(crate) const ROLES_MAX: u64 = 100_000;
 /// The maximum number of ACLs in all roles together.
-pub const ACLS_MAX: u64 = 100_000;
+pub(crate) const ACLS_MAX: u64 = 100_000;
 /// The maximum number of ACLs in one role.
-pub const ACLS_PER_ROLE_MAX: usize = 1_000;
+pub(crate) const ACLS_PER_ROLE_MAX: usize = 1_000;
 /// The maximum number of roles of one token.
-pub const ROLES_PER_TOKEN_MAX: usize = 64;
+pub(crate) const ROLES_PER_TOKEN_MAX: usize = 64;
 /// The maximum number of items in one page of a list.
 pub const PAGE_MAX: usize = 1_000;
 

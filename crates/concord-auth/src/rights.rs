@@ -103,7 +103,7 @@ const NO_START: u32 = u32::MAX;
 impl Rights {
     /// Grants these permissions at every key and in the cluster.
     #[must_use]
-    pub fn everywhere(permissions: Permissions) -> Self {
+    pub(crate) fn everywhere(permissions: Permissions) -> Self {
         Self::new(permissions, [])
     }
 
@@ -167,7 +167,7 @@ impl Rights {
 
     /// Returns the permissions at every key of a range. Patterns such as `a*b` grant nothing over a range.
     #[must_use]
-    pub fn over(&self, range: &KeyRange) -> Permissions {
+    pub(crate) fn over(&self, range: &KeyRange) -> Permissions {
         let Some(first) = self.segment_of(range.start()) else {
             return self.everywhere;
         };
@@ -183,7 +183,7 @@ impl Rights {
 
     /// Returns the permissions at a place.
     #[must_use]
-    pub fn in_place(&self, place: Place<'_>) -> Permissions {
+    pub(crate) fn in_place(&self, place: Place<'_>) -> Permissions {
         match place {
             Place::Key(key) => self.at(key),
             Place::Range(range) if range.start().is_empty() => self

@@ -18,7 +18,7 @@ use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
 /// The length of a key in bytes.
-pub const SEAL_KEY_BYTES: usize = 32;
+pub(crate) const SEAL_KEY_BYTES: usize = 32;
 
 const TAG_BYTES: usize = 16;
 /// The size of the longest key with its cursor data, so that the length of a cursor reveals nothing.

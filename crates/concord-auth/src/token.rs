@@ -154,7 +154,7 @@ pub struct InvalidTokenId;
 
 impl TokenId {
     /// The length of an id in bytes.
-    pub const BYTES: usize = 12;
+    pub(crate) const BYTES: usize = 12;
 
     /// Creates an id from its stored bytes.
     #[must_use]

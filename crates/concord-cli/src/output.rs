@@ -34,7 +34,7 @@ impl Out {
     }
 
     /// Returns whether the output format is JSON.
-    pub fn is_json(&self) -> bool {
+    pub(crate) fn is_json(&self) -> bool {
         self.format == Output::Json
     }
 
@@ -48,12 +48,12 @@ impl Out {
     }
 
     /// Prints bytes unchanged.
-    pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), CliError> {
         self.writer.write_all(bytes).map_err(output_error)
     }
 
     /// Prints a JSON value on one line.
-    pub fn json(&mut self, value: &Value) -> Result<(), CliError> {
+    pub(crate) fn json(&mut self, value: &Value) -> Result<(), CliError> {
         let mut line = Vec::new();
         write_json(&mut line, value).map_err(|error| CliError::request("corrupt", error.to_string()))?;
         line.push(b'\n');
@@ -84,7 +84,7 @@ impl Out {
 
     /// Prints rows under a header. The last column is not padded, so that one large value does not widen all
     /// rows. On a terminal it is cut at the width of the window.
-    pub fn table(
+    pub(crate) fn table(
         &mut self,
         head: &[&str],
         rows: impl IntoIterator<Item = Vec<String>>,
@@ -109,7 +109,7 @@ impl Out {
     }
 
     /// Prints a hint of one line to standard error, because programs may read the output line by line.
-    pub fn hint(&mut self, text: &str) -> Result<(), CliError> {
+    pub(crate) fn hint(&mut self, text: &str) -> Result<(), CliError> {
         self.flush()?;
         // If standard error is closed, the hint is dropped.
         let _ = writeln!(io::stderr(), "{}", shown(text));
@@ -117,7 +117,10 @@ impl Out {
     }
 
     /// Prints names with their values, one per line.
-    pub fn facts(&mut self, facts: impl IntoIterator<Item = (&'static str, String)>) -> Result<(), CliError> {
+    pub(crate) fn facts(
+        &mut self,
+        facts: impl IntoIterator<Item = (&'static str, String)>,
+    ) -> Result<(), CliError> {
         for (name, value) in facts {
             self.line(format!("{name:<18} {value}").trim_end())?;
         }

@@ -63,7 +63,7 @@ impl Group {
 
     /// Returns whether this is a [`Group::resumption`].
     #[must_use]
-    pub fn is_resumption(&self) -> bool {
+    pub(crate) fn is_resumption(&self) -> bool {
         self.session == Self::NO_SESSION && !self.opens && self.requests.is_empty()
     }
 }

@@ -22,10 +22,10 @@ pub const VALUE_BYTES_MAX: u64 = 64 << 20;
 pub const STORE_BYTES_MIN: u64 = 1 << 20;
 
 /// The maximum number of voters whose capacity the state keeps: more than a cluster can have.
-pub const CAPACITIES_MAX: usize = 64;
+pub(crate) const CAPACITIES_MAX: usize = 64;
 
 /// The number of restores that a cluster remembers for its history.
-pub const RESTORES_KEPT_MAX: usize = 32;
+pub(crate) const RESTORES_KEPT_MAX: usize = 32;
 
 /// The maximum size of the [membership record](crate::Machine::membership_record).
 pub const MEMBERSHIP_RECORD_BYTES_MAX: usize = 64 << 10;
@@ -101,7 +101,7 @@ pub const IDEMPOTENCY_BYTES_MAX: u64 = 64 << 20;
 pub const IDEMPOTENCY_KEEP_MS: u64 = 24 * 3_600_000;
 
 /// The maximum number of idempotency keys that one batch forgets because of their age.
-pub const IDEMPOTENCY_FORGOTTEN_PER_BATCH: usize = 64;
+pub(crate) const IDEMPOTENCY_FORGOTTEN_PER_BATCH: usize = 64;
 
 /// How long a write id is remembered, by the replicated clock.
 pub const WRITE_ID_KEEP_MS: u64 = 120_000;
@@ -110,10 +110,10 @@ pub const WRITE_ID_KEEP_MS: u64 = 120_000;
 pub const WRITE_ID_BYTES_MAX: u64 = 32 << 20;
 
 /// The bytes that write ids may take however small the limit of the store is.
-pub const WRITE_ID_BYTES_MIN: u64 = 1 << 20;
+pub(crate) const WRITE_ID_BYTES_MIN: u64 = 1 << 20;
 
 /// Longer replies take at most half of the bytes of the write ids.
-pub const WRITE_ID_SMALL_REPLY_BYTES: usize = 64;
+pub(crate) const WRITE_ID_SMALL_REPLY_BYTES: usize = 64;
 
 /// The keys by which workers of queues may exceed the quota of a tenant.
 pub(crate) const WORKER_RESERVE_KEYS: u64 = 128;
@@ -125,7 +125,7 @@ pub(crate) const WORKER_RESERVE_BYTES: u64 = 64 << 10;
 pub(crate) const ERROR_TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// The maximum number of write ids that one batch forgets because of their age, besides two for each new id.
-pub const WRITE_IDS_FORGOTTEN_PER_BATCH: usize = 64;
+pub(crate) const WRITE_IDS_FORGOTTEN_PER_BATCH: usize = 64;
 
 /// The maximum TTL: one hundred years.
 pub const TTL_MS_MAX: u64 = 100 * 365 * 24 * 3_600_000;
@@ -148,7 +148,7 @@ pub const EXPRESSION_DEPTH_MAX: usize = 32;
 pub const EXPRESSION_STEPS_MAX: u64 = 1 << 20;
 
 /// The maximum bytes of strings that one evaluation of an expression may concatenate.
-pub const EXPRESSION_CONCAT_BYTES_MAX: usize = 64 << 10;
+pub(crate) const EXPRESSION_CONCAT_BYTES_MAX: usize = 64 << 10;
 
 /// The maximum number of key tests in one filter.
 pub const FILTER_TESTS_MAX: usize = 16;
@@ -157,7 +157,7 @@ pub const FILTER_TESTS_MAX: usize = 16;
 pub const PATTERN_INSTRUCTIONS_MAX: usize = 4_096;
 
 /// The maximum number of character ranges in all classes of a pattern together.
-pub const PATTERN_RANGES_MAX: usize = 16_384;
+pub(crate) const PATTERN_RANGES_MAX: usize = 16_384;
 
 /// The maximum number of keys that a delete by filter may delete.
 pub const DELETE_WHERE_KEYS_MAX: usize = 10_000;
@@ -173,26 +173,26 @@ pub const UNDO_KEYS_MAX: usize = 200_000;
 pub const UNDO_BYTES_MAX: usize = 32 << 20;
 
 /// The maximum number of changes between the plan of an undo and its command. Beyond it, the plan is outdated.
-pub const UNDO_LATER_CHANGES_MAX: usize = 1_000_000;
+pub(crate) const UNDO_LATER_CHANGES_MAX: usize = 1_000_000;
 
 /// The maximum number of keys in each list of an undo's report.
 pub const UNDO_LISTED_MAX: usize = 200_000;
 
 /// Each list of an undo's report ends when its keys reach this many bytes.
-pub const UNDO_LISTED_BYTES_MAX: usize = 8 << 20;
+pub(crate) const UNDO_LISTED_BYTES_MAX: usize = 8 << 20;
 
 /// The maximum number of revisions, or of removed keys, on one page.
 pub const RECENT_PAGE_MAX: usize = 1_000;
 
 /// The number of keys that the summary of a revision names.
-pub const RECENT_KEYS_SHOWN: usize = 5;
+pub(crate) const RECENT_KEYS_SHOWN: usize = 5;
 
 /// The maximum number of index accesses that a plan considers.
-pub const PLAN_ACCESSES_MAX: usize = 64;
+pub(crate) const PLAN_ACCESSES_MAX: usize = 64;
 
 /// The maximum number of index parts in one access. If there are more, the access reads everything between
 /// the first and the last.
-pub const PLAN_SPANS_MAX: usize = 256;
+pub(crate) const PLAN_SPANS_MAX: usize = 256;
 
 /// A plan counts the records in a range only up to this number.
 pub const PLAN_COUNT_MAX: usize = 256;
@@ -251,13 +251,13 @@ pub const POLICY_EDITS_MAX: usize = 1_000;
 pub const POLICY_EDIT_BYTES_MAX: usize = 8 << 20;
 
 /// The maximum number of policy records.
-pub const POLICY_RECORDS_MAX: usize = 1_000_000;
+pub(crate) const POLICY_RECORDS_MAX: usize = 1_000_000;
 
 /// The maximum bytes of all keys and records of the policy.
-pub const POLICY_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const POLICY_BYTES_MAX: u64 = 256 << 20;
 
 /// The maximum number of namespaces that have a quota or are being emptied.
-pub const NAMESPACES_MAX: usize = 200_000;
+pub(crate) const NAMESPACES_MAX: usize = 200_000;
 
 /// The number of keys that one batch deletes from a namespace that is being emptied.
 pub const NAMESPACE_KEYS_EMPTIED_PER_BATCH: usize = 1_000;
@@ -272,7 +272,7 @@ pub const RESTORE_IDLE_MS: u64 = 60_000;
 pub const RESTORE_INDEX_KEYS_PER_STEP: usize = 4_096;
 
 /// The bytes of records that one step of a restore indexes. The last record may exceed it.
-pub const RESTORE_INDEX_BYTES_PER_STEP: usize = 16 << 20;
+pub(crate) const RESTORE_INDEX_BYTES_PER_STEP: usize = 16 << 20;
 
 /// The maximum length of a principal's id.
 pub const PRINCIPAL_ID_BYTES_MAX: usize = 16;
@@ -285,7 +285,7 @@ pub const SCAN_PAGE_BYTES: usize = 16 << 20;
 
 /// The maximum number of keys that a scan page visits. A page of an older revision may pass many keys that
 /// did not exist then. It ends here, with a position from which to continue.
-pub const SCAN_PAGE_VISITS_MAX: usize = 1_000_000;
+pub(crate) const SCAN_PAGE_VISITS_MAX: usize = 1_000_000;
 
 /// The maximum number of hidden keys that a page of a filtered read skips. Beyond it, the page ends with a
 /// position from which to continue.
@@ -305,16 +305,16 @@ pub const COMPACTIONS_PER_BATCH: usize = 4_096;
 pub const COMPACTION_KEEP_MS_DEFAULT: u64 = 3_600_000;
 
 /// Default of [`crate::Compaction::keep_revisions`].
-pub const COMPACTION_KEEP_REVISIONS_DEFAULT: u64 = 100_000;
+pub(crate) const COMPACTION_KEEP_REVISIONS_DEFAULT: u64 = 100_000;
 
 /// Default of [`crate::Compaction::keep_bytes`].
-pub const COMPACTION_KEEP_BYTES_DEFAULT: u64 = 256 << 20;
+pub(crate) const COMPACTION_KEEP_BYTES_DEFAULT: u64 = 256 << 20;
 
 /// The number of time marks in the compaction period: the resolution of compaction by age.
-pub const COMPACTION_MARKS: usize = 64;
+pub(crate) const COMPACTION_MARKS: usize = 64;
 
 /// The maximum number of time marks. A longer compaction period keeps the marks of the shorter one.
-pub const COMPACTION_MARKS_MAX: usize = 4 * COMPACTION_MARKS;
+pub(crate) const COMPACTION_MARKS_MAX: usize = 4 * COMPACTION_MARKS;
 
 /// The maximum number of remembered sessions. Beyond it, the one with the longest idle time is forgotten.
 pub const SESSIONS_MAX: usize = 10_000;
@@ -323,10 +323,10 @@ pub const SESSIONS_MAX: usize = 10_000;
 pub const SESSION_IDLE_MS: u64 = 3_600_000;
 
 /// The maximum number of idle sessions that one batch forgets.
-pub const SESSIONS_FORGOTTEN_PER_BATCH: usize = 16;
+pub(crate) const SESSIONS_FORGOTTEN_PER_BATCH: usize = 16;
 
 /// A block of remembered replies ends when it reaches this many bytes.
-pub const SESSION_BLOCK_BYTES: u64 = 1 << 20;
+pub(crate) const SESSION_BLOCK_BYTES: u64 = 1 << 20;
 
 /// The maximum bytes of remembered replies of one session.
 pub const SESSION_REPLY_BYTES_MAX: u64 = 8 << 20;
@@ -348,10 +348,10 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 pub const SESSION_WINDOW: u64 = 16_384;
 
 /// The maximum number of different names of facts in the errors that a process receives from nodes.
-pub const DETAIL_NAMES_MAX: usize = 256;
+pub(crate) const DETAIL_NAMES_MAX: usize = 256;
 
 /// The maximum length of such a name.
-pub const DETAIL_NAME_BYTES_MAX: usize = 64;
+pub(crate) const DETAIL_NAME_BYTES_MAX: usize = 64;
 
 /// The longest TTL of a lease that a full store accepts. Other programs than locks may take such leases, and must not
 /// keep the reserve.

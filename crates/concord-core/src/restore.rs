@@ -93,7 +93,7 @@ impl RestoreId {
 
     /// Returns the raw bits.
     #[must_use]
-    pub const fn get(self) -> u128 {
+    pub(crate) const fn get(self) -> u128 {
         self.0
     }
 }

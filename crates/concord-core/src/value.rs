@@ -142,7 +142,7 @@ impl Value {
 /// # Errors
 ///
 /// If a text is not UTF-8, or a document is not in canonical form.
-pub fn check_value(format: ValueFormat, bytes: &[u8]) -> Result<(), InvalidValue> {
+pub(crate) fn check_value(format: ValueFormat, bytes: &[u8]) -> Result<(), InvalidValue> {
     match format {
         ValueFormat::Binary => Ok(()),
         ValueFormat::Text => match core::str::from_utf8(bytes) {

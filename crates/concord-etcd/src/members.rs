@@ -40,7 +40,7 @@ pub struct Record {
 
 impl Record {
     /// Returns the edit that stores this record for a cluster.
-    pub fn edit(&self, cluster_id: u64) -> PolicyEdit {
+    pub(crate) fn edit(&self, cluster_id: u64) -> PolicyEdit {
         PolicyEdit {
             key: [prefix(cluster_id), self.id.to_be_bytes().to_vec()]
                 .concat()
@@ -61,7 +61,7 @@ fn prefix(cluster_id: u64) -> Vec<u8> {
 }
 
 /// Returns the records of a cluster, sorted by id. The node of a record may have been removed since.
-pub fn read(view: &ReadView, cluster_id: u64) -> Vec<Record> {
+pub(crate) fn read(view: &ReadView, cluster_id: u64) -> Vec<Record> {
     let stored = view
         .policy_list(&prefix(cluster_id), None, RECORDS_MAX)
         .into_iter();

@@ -85,7 +85,6 @@ use concord_core::ids::Revision;
 pub use self::bulk::{DeleteMany, GetMany, Item, PutMany, TouchMany};
 pub use self::changes::{Changes, Removed, RevisionAt};
 pub(crate) use self::clock::Now;
-pub use self::condition::predicate;
 pub use self::condition::{Conditional, Only};
 pub use self::convert::IntoValue;
 pub use self::convert::ttl_millis;

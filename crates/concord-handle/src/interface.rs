@@ -34,13 +34,11 @@ pub use concord_node::{
 #[doc(hidden)]
 pub use concord_node::rates::counted_once;
 
-#[doc(hidden)]
-pub use crate::concord::retried::has_write_id;
+pub use crate::concord::ttl_millis;
 #[doc(hidden)]
 pub use crate::concord::write_id::with_write_id;
 #[cfg(feature = "embedded")]
 pub use crate::concord::{Answered, answer_call, report};
-pub use crate::concord::{predicate, ttl_millis};
 
 /// What the command line needs to open the data directory of a program.
 #[cfg(feature = "embedded")]

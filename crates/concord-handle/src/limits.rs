@@ -10,22 +10,22 @@ pub use concord_core::options::{
 pub use concord_node::limits::*;
 
 /// The shortest timeout of a request that renews a lease.
-pub const LEASE_PATIENCE_MIN: Duration = Duration::from_millis(100);
+pub(crate) const LEASE_PATIENCE_MIN: Duration = Duration::from_millis(100);
 
 /// The safety margin for clock differences: a holder treats its lease as expired one tenth of the TTL early.
 pub const LEASE_MARGIN: u32 = 10;
 
 /// The longest name of a lock, an election or another recipe.
-pub const RECIPE_NAME_BYTES_MAX: usize = 512;
+pub(crate) const RECIPE_NAME_BYTES_MAX: usize = 512;
 
 /// The default TTL of a recipe: how long other clients wait after a holder has failed.
-pub const RECIPE_TTL_DEFAULT: Duration = Duration::from_secs(10);
+pub(crate) const RECIPE_TTL_DEFAULT: Duration = Duration::from_secs(10);
 
 /// The pause before a recipe retries a request.
-pub const RECIPE_RETRY_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const RECIPE_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The pause between two reads of a key that a recipe cannot watch, for example because the node has too many watches.
-pub const RECIPE_LOOK_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const RECIPE_LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// The shortest time between two warnings of a handle about background work that tries again.
 pub(crate) const OUTAGE_WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -65,44 +65,44 @@ pub(crate) const REMOTE_OWN_WATCHES_MAX: usize = 32;
 pub(crate) const SHARED_WATCH_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The number of possible states of a rate limiter's bucket for which one attempt is prepared.
-pub const RATE_STEPS_MAX: u64 = 100;
+pub(crate) const RATE_STEPS_MAX: u64 = 100;
 
 /// The largest assumed lag of the replicated clock that a rate limiter uses, in milliseconds. This is several times its
 /// real lag while any key or lease can expire.
-pub const RATE_CLOCK_LAG_MAX: u64 = 300;
+pub(crate) const RATE_CLOCK_LAG_MAX: u64 = 300;
 
 /// How long a remote handle uses a position of the log for the ids of its writes. After half of this time, one write
 /// fetches a new position.
 pub(crate) const WRITE_POSITION_AGE_MAX: Duration = Duration::from_secs(4);
 
 /// The maximum number of items in all lists of one call from a remote handle.
-pub const CALL_ITEMS_MAX: usize = 16_384;
+pub(crate) const CALL_ITEMS_MAX: usize = 16_384;
 
 /// The memory for the small calls that one guest of a shared directory has in flight. Further calls wait.
 pub const GUEST_BYTES: usize = 1 << 20;
 
 /// The most guests of one owner. Its memory for requests and its limit of open files can allow fewer.
-pub const GUESTS_MAX: usize = 1_024;
+pub(crate) const GUESTS_MAX: usize = 1_024;
 
 /// How often a node that serves calls checks whether it is cut off from its cluster.
 #[cfg(feature = "embedded")]
 pub(crate) const CUT_OFF_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often a node confirms an idle watch of a remote handle.
-pub const REMOTE_WATCH_HEARTBEAT: Duration = Duration::from_secs(2);
+pub(crate) const REMOTE_WATCH_HEARTBEAT: Duration = Duration::from_secs(2);
 
 /// How long a remote watch may be silent before the handle continues it on another node.
-pub const REMOTE_WATCH_SILENCE_MAX: Duration = Duration::from_secs(7);
+pub(crate) const REMOTE_WATCH_SILENCE_MAX: Duration = Duration::from_secs(7);
 
 /// The pause before a remote watch tries all nodes again.
-pub const REMOTE_WATCH_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const REMOTE_WATCH_PAUSE: Duration = Duration::from_millis(200);
 
 /// The maximum number of compares and writes in the commit of a closure. Each row that it reads or writes counts once,
 /// and each row that it lists or inserts counts twice. A lookup or a count also counts once.
 pub const TRANSACTION_PARTS_MAX: usize = concord_core::limits::FLAT_TXN_PARTS_MAX;
 
 /// The maximum number of rows that the closure of a transaction reads, even if it writes nothing.
-pub const TRANSACTION_READS_MAX: usize = 100_000;
+pub(crate) const TRANSACTION_READS_MAX: usize = 100_000;
 
 /// After a conflict with another handle, a transaction pauses for up to this multiple of the duration of its attempt.
 pub(crate) const TRANSACTION_PAUSE_ATTEMPTS: u32 = 8;
@@ -111,52 +111,52 @@ pub(crate) const TRANSACTION_PAUSE_ATTEMPTS: u32 = 8;
 pub(crate) const TRANSACTION_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// The longest pause of a transaction or of `Table::update` after a conflict, unless its attempts are slow.
-pub const UPDATE_PAUSE_MAX: Duration = Duration::from_millis(64);
+pub(crate) const UPDATE_PAUSE_MAX: Duration = Duration::from_millis(64);
 
 /// How often `ensure_index` reads the progress of an index.
-pub const INDEX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const INDEX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The longest id of a job.
-pub const JOB_ID_BYTES_MAX: usize = 255;
+pub(crate) const JOB_ID_BYTES_MAX: usize = 255;
 
 /// The most attempts of a job. A larger number would need more bytes, which a full store refuses.
-pub const JOB_ATTEMPTS_MAX: u32 = 100;
+pub(crate) const JOB_ATTEMPTS_MAX: u32 = 100;
 
 /// A job is dead when this many of its attempts have ended with the loss of their worker.
-pub const JOB_CRASHES_MAX: u32 = 3;
+pub(crate) const JOB_CRASHES_MAX: u32 = 3;
 
 /// The stored part of the error of a job.
-pub const JOB_ERROR_BYTES_MAX: usize = 512;
+pub(crate) const JOB_ERROR_BYTES_MAX: usize = 512;
 
 /// The most jobs that one worker runs at a time.
-pub const JOB_CONCURRENCY_MAX: usize = 10_000;
+pub(crate) const JOB_CONCURRENCY_MAX: usize = 10_000;
 
 /// How long the closure of a cancelled job may continue before its worker drops it.
 pub(crate) const JOB_CANCEL_GRACE: Duration = Duration::from_secs(5);
 
 /// The most jobs on a page, dead or not.
-pub const DEAD_JOBS_PAGE_MAX: usize = 100;
+pub(crate) const DEAD_JOBS_PAGE_MAX: usize = 100;
 
 /// The most queues in a list.
 pub const QUEUES_LISTED_MAX: usize = 1_000;
 
 /// The most schedules of a queue.
-pub const SCHEDULES_MAX: u64 = 1_000;
+pub(crate) const SCHEDULES_MAX: u64 = 1_000;
 
 /// The longest name of a schedule, and the longest cron expression.
-pub const SCHEDULE_TEXT_BYTES_MAX: usize = 200;
+pub(crate) const SCHEDULE_TEXT_BYTES_MAX: usize = 200;
 
 /// The default limit of a mirror's size: its keys and values, and [`MIRROR_RECORD_BYTES`] for each record.
-pub const MIRROR_BYTES_DEFAULT: usize = 64 << 20;
+pub(crate) const MIRROR_BYTES_DEFAULT: usize = 64 << 20;
 
 /// What a record counts against the limit of a mirror, besides its key and value.
 pub const MIRROR_RECORD_BYTES: usize = 256;
 
 /// How often a mirror without changes learns the revision of its node.
-pub const MIRROR_PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const MIRROR_PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often a mirror compares its revision with that of the leader, and the timeout of that read.
-pub const MIRROR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+pub(crate) const MIRROR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A mirror is stale if the last revision of the leader that it has reached is older than this.
 pub(crate) const MIRROR_PROOF_AGE_MAX: Duration = Duration::from_secs(5);
@@ -165,10 +165,10 @@ pub(crate) const MIRROR_PROOF_AGE_MAX: Duration = Duration::from_secs(5);
 pub(crate) const MIRROR_TOO_LARGE_PAUSES: u32 = 10;
 
 /// The pause before a mirror reads its prefix again.
-pub const MIRROR_RETRY_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const MIRROR_RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long `Concord::from_env` waits for an embedded node to become ready.
-pub const SETUP_READY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const SETUP_READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How much longer the start of a node waits while an instance loads the archive.
 #[cfg(feature = "embedded")]

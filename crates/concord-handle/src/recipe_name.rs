@@ -32,7 +32,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Lock,
         Self::RwLock,
         Self::Election,
@@ -45,7 +45,7 @@ impl Kind {
     ];
 
     /// Returns the first part of the keys.
-    pub const fn root(self) -> &'static str {
+    pub(crate) const fn root(self) -> &'static str {
         match self {
             Self::Lock => "lock:",
             Self::RwLock => "rwlock:",
@@ -145,7 +145,7 @@ impl Place {
     }
 
     /// Returns the key of the client with this lease, and with this role if the recipe has several.
-    pub fn key(&self, role: &str, lease: LeaseId) -> String {
+    pub(crate) fn key(&self, role: &str, lease: LeaseId) -> String {
         let (prefix, lease) = (self.prefix(), lease.get());
         if role.is_empty() {
             format!("{prefix}{lease:016x}")

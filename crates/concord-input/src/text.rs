@@ -110,7 +110,7 @@ pub fn checked(bytes: &[u8]) -> Result<&str, NotText> {
 /// # Errors
 ///
 /// Those of the file, or [`io::ErrorKind::FileTooLarge`] above [`FILE_BYTES_MAX`].
-pub fn read_bytes(file: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
+pub(crate) fn read_bytes(file: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     read_bytes_upto(file, FILE_BYTES_MAX)
 }
 

@@ -15,16 +15,16 @@ pub const VALUE_BYTES_MAX: usize = 16 << 20;
 pub const BODY_BYTES_MAX: usize = 64 << 20;
 
 /// The default interval for checks of certificate files.
-pub const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The shortest interval for checks of certificate files.
-pub const TLS_RELOAD_INTERVAL_MIN: Duration = Duration::from_millis(100);
+pub(crate) const TLS_RELOAD_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// The shortest heartbeat interval.
-pub const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
+pub(crate) const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
 
 /// The longest election timeout.
-pub const ELECTION_MAX: Duration = Duration::from_secs(60);
+pub(crate) const ELECTION_MAX: Duration = Duration::from_secs(60);
 
 /// Answers up to this size never wait for memory. Larger ones are sent in chunks of this size.
 pub const ANSWER_SMALL_BYTES: usize = 64 << 10;
@@ -39,7 +39,7 @@ pub const BODY_FREE_BYTES: usize = 4 << 10;
 pub const BODY_SMALL_BYTES: usize = 64 << 10;
 
 /// The number of copies that are reserved for the work on a larger body: command, log entry and messages to other nodes.
-pub const BODY_COPIES: usize = 3;
+pub(crate) const BODY_COPIES: usize = 3;
 
 /// The time in which a client must send [`BODY_SMALL_BYTES`] of its body while other requests need the memory.
 pub const BODY_STALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ pub const BODY_STALL_TIMEOUT: Duration = Duration::from_secs(2);
 pub const STREAM_BYTES: usize = 32 << 10;
 
 /// The number of open requests of an authenticated connection that may wait for their bodies without being counted.
-pub const STREAMS_FREE: usize = 64;
+pub(crate) const STREAMS_FREE: usize = 64;
 
 /// The memory reserved for a page whose size is not yet known.
 pub const PAGE_ROOM_BYTES: usize = 8 << 20;
@@ -76,66 +76,66 @@ pub(crate) const UNDO_PAUSE_MAX: Duration = Duration::from_secs(60);
 pub(crate) const OLD_VIEW_LOOK: Duration = Duration::from_millis(100);
 
 /// The number of concurrent backup downloads and exports, over all connections.
-pub const EXPORTS_MAX: usize = 32;
+pub(crate) const EXPORTS_MAX: usize = 32;
 
 /// The shortest interval between scheduled backups.
-pub const BACKUP_INTERVAL_MIN: Duration = Duration::from_secs(1);
+pub(crate) const BACKUP_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The longest name of an S3 bucket, in bytes.
-pub const S3_BUCKET_BYTES_MAX: usize = 255;
+pub(crate) const S3_BUCKET_BYTES_MAX: usize = 255;
 
 /// The longest prefix for the keys of backups in a bucket, in bytes.
-pub const S3_PREFIX_BYTES_MAX: usize = 512;
+pub(crate) const S3_PREFIX_BYTES_MAX: usize = 512;
 
 /// The largest size of the parts of an upload to a bucket. Below 3 GiB of memory, they are smaller. One part is sent while
 /// the next one is created.
-pub const S3_PART_BYTES: usize = 16 << 20;
+pub(crate) const S3_PART_BYTES: usize = 16 << 20;
 
 /// The largest number of parts of an object, as S3 defines it.
-pub const S3_PARTS_MAX: usize = 10_000;
+pub(crate) const S3_PARTS_MAX: usize = 10_000;
 
 /// The first read of an object, in bytes. While reads continue in order, each one is twice as large as the last.
-pub const S3_READ_BYTES_MIN: u64 = 16 << 10;
+pub(crate) const S3_READ_BYTES_MIN: u64 = 16 << 10;
 
 /// The largest read of an object, in bytes.
-pub const S3_READ_BYTES_MAX: u64 = 4 << 20;
+pub(crate) const S3_READ_BYTES_MAX: u64 = 4 << 20;
 
 /// How many backups in a bucket are opened at once to read their headers.
-pub const S3_OPENED_AT_ONCE: usize = 16;
+pub(crate) const S3_OPENED_AT_ONCE: usize = 16;
 
 /// The timeout of a connection to a bucket.
-pub const S3_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const S3_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout of one request to a bucket, which may contain a part of a backup.
-pub const S3_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const S3_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The timeout of an operation on a bucket with all of its attempts, without the time for the transferred bytes.
 pub const S3_ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The additional time for each KiB, enough for a connection of 1 Mbit/s.
-pub const S3_KIB_TIMEOUT: Duration = Duration::from_millis(8);
+pub(crate) const S3_KIB_TIMEOUT: Duration = Duration::from_millis(8);
 
 /// The number of retries of a request to a bucket after a temporary error.
-pub const S3_RETRIES_MAX: usize = 4;
+pub(crate) const S3_RETRIES_MAX: usize = 4;
 
 /// The same for an upload or a download that has begun. Usually [`S3_RETRY_TIME_MAX`] ends them earlier.
-pub const S3_RETRIES_BEGUN_MAX: usize = 100;
+pub(crate) const S3_RETRIES_BEGUN_MAX: usize = 100;
 
 /// The time after which a request to a bucket is not retried. Shorter than [`S3_ANSWER_TIMEOUT`], whose error does not
 /// name the cause.
 pub const S3_RETRY_TIME_MAX: Duration = Duration::from_secs(25);
 
 /// The number of uploads of interrupted backups that are removed at once.
-pub const S3_LEFTOVERS_MAX: usize = 100;
+pub(crate) const S3_LEFTOVERS_MAX: usize = 100;
 
 /// The age from which an incomplete upload is considered to be abandoned, in milliseconds: a day.
-pub const S3_LEFTOVER_AGE_MS: u64 = 86_400_000;
+pub(crate) const S3_LEFTOVER_AGE_MS: u64 = 86_400_000;
 
 /// The largest response that lists these uploads, in bytes.
-pub const S3_LEFTOVERS_BYTES_MAX: usize = 4 << 20;
+pub(crate) const S3_LEFTOVERS_BYTES_MAX: usize = 4 << 20;
 
 /// The default limit for open watches on one node.
-pub const WATCHES_MAX: usize = 100_000;
+pub(crate) const WATCHES_MAX: usize = 100_000;
 
 /// The largest number of events that a watcher holds in memory. Later events stay in the history.
 pub const WATCH_PAGE_EVENTS: usize = 1_000;
@@ -156,19 +156,19 @@ pub(crate) const SEARCH_THREADS_MAX: usize = 64;
 pub(crate) const MEMORY_BYTES_MIN: u64 = 128 << 20;
 
 /// The number of cached pages for watchers with the same filter. Each has at most [`WATCH_PAGE_BYTES`].
-pub const WATCH_PAGES_KEPT: usize = 8;
+pub(crate) const WATCH_PAGES_KEPT: usize = 8;
 
 /// The number of changes that a watcher inspects before it yields to other tasks.
-pub const WATCH_PAGE_VISITS: usize = 4_096;
+pub(crate) const WATCH_PAGE_VISITS: usize = 4_096;
 
 /// The number of changes and matching watchers that are routed before the lock for new watches is released.
-pub const WATCH_ROUTED_AT_ONCE: usize = 16_384;
+pub(crate) const WATCH_ROUTED_AT_ONCE: usize = 16_384;
 
 /// The default interval of progress notifications on a stream over HTTP.
 pub const WATCH_PROGRESS_DEFAULT: Duration = Duration::from_secs(10);
 
 /// The default size from which values are compressed.
-pub const COMPRESSION_THRESHOLD_BYTES: usize = 1024;
+pub(crate) const COMPRESSION_THRESHOLD_BYTES: usize = 1024;
 
 /// The total size up to which values are compressed or decompressed in place. Larger ones are processed on a separate
 /// thread, because they would delay other tasks.
@@ -178,16 +178,16 @@ pub const PACK_INLINE_BYTES: usize = 64 << 10;
 pub const UNPACKED_BYTES_MAX: usize = 64 << 20;
 
 /// The shortest secret that Concord accepts, in bytes.
-pub const SECRET_BYTES_MIN: usize = 16;
+pub(crate) const SECRET_BYTES_MIN: usize = 16;
 
 /// The largest number of seeds in one list.
 pub const SEEDS_MAX: usize = concord_raft::limits::SEEDS_MAX;
 
 /// The largest number of spans that wait to be exported. Further spans are dropped and counted.
-pub const TRACE_QUEUE_SPANS: usize = 8_192;
+pub(crate) const TRACE_QUEUE_SPANS: usize = 8_192;
 
 /// The largest number of spans in one export.
-pub const TRACE_EXPORT_SPANS: usize = 512;
+pub(crate) const TRACE_EXPORT_SPANS: usize = 512;
 
 /// The largest part of a header that is copied to a span, in bytes.
 pub const TRACE_TEXT_BYTES_MAX: usize = 256;
@@ -199,32 +199,32 @@ pub const TELEMETRY_QUEUE_EVENTS: usize = 8_192;
 pub const TELEMETRY_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval of the status event.
-pub const TELEMETRY_STATUS_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const TELEMETRY_STATUS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The largest number of callers that a node caches for one revision of the policy. A full cache is cleared.
-pub const PRINCIPALS_KEPT_MAX: usize = 16_384;
+pub(crate) const PRINCIPALS_KEPT_MAX: usize = 16_384;
 
 /// How long token uses are collected before they are written.
-pub const TOKEN_USES_GATHERED: Duration = Duration::from_secs(2);
+pub(crate) const TOKEN_USES_GATHERED: Duration = Duration::from_secs(2);
 
 /// The pause after a failed write of token uses, and the timeout of one attempt.
-pub const TOKEN_USES_RETRY: Duration = Duration::from_secs(30);
+pub(crate) const TOKEN_USES_RETRY: Duration = Duration::from_secs(30);
 
 /// The number of token uses that one command records.
-pub const TOKEN_USES_AT_ONCE: usize = 500;
+pub(crate) const TOKEN_USES_AT_ONCE: usize = 500;
 
 /// The number of requests that can wait for the hash of a password. One address gets at most half of them.
-pub const PASSWORDS_WAITING_MAX: usize = 2_048;
+pub(crate) const PASSWORDS_WAITING_MAX: usize = 2_048;
 
 /// The pause between two attempts to create the first token while the cluster is not ready.
-pub const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(200);
 
 /// The number of tenants with read counters from which idle counters are removed. A counter is idle if its tenant has
 /// not read for a second.
-pub const READ_BUCKETS_SWEPT: usize = 1_024;
+pub(crate) const READ_BUCKETS_SWEPT: usize = 1_024;
 
 /// The number of tenants with metrics of their own. The others share one series.
-pub const TENANTS_MEASURED: usize = 50;
+pub(crate) const TENANTS_MEASURED: usize = 50;
 
 /// Limits how long metrics may scan the tenants, as a fraction of the time of one core: one part in this many.
 pub const TENANTS_LOOK_PART: u32 = 100;
@@ -233,12 +233,12 @@ pub const TENANTS_LOOK_PART: u32 = 100;
 pub const HTTP_CONNECTIONS_MAX: usize = 10_000;
 
 /// The default time in which a client must send its request head.
-pub const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The default time that an HTTP/1 connection may stay open without a request. Load balancers and clients usually keep
 /// idle connections for 60 or 90 s. This time is longer, so they do not send a request on a connection that is being
 /// closed.
-pub const HTTP_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const HTTP_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The time in which a client must send a whole request body.
 pub const HTTP_BODY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,13 +4,13 @@
 pub const QUERY_LIMIT_MAX: usize = concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 
 /// The maximum number of matching records that a query can skip.
-pub const QUERY_OFFSET_MAX: u64 = 100_000;
+pub(crate) const QUERY_OFFSET_MAX: u64 = 100_000;
 
 /// The default number of records that one request may scan.
-pub const QUERY_SCANNED_DEFAULT: u64 = 100_000;
+pub(crate) const QUERY_SCANNED_DEFAULT: u64 = 100_000;
 
 /// The maximum number of records that one request may scan.
-pub const QUERY_SCANNED_MAX: u64 = 10_000_000;
+pub(crate) const QUERY_SCANNED_MAX: u64 = 10_000_000;
 
 /// The default number of folders and keys on one page of a listing.
 pub const BROWSE_LIMIT_DEFAULT: u64 = 100;
@@ -34,7 +34,7 @@ pub const SEPARATORS_MAX: usize = 8;
 pub const SEARCH_BYTES_MAX: usize = 1 << 10;
 
 /// The maximum number of fields in a projection.
-pub const QUERY_FIELDS_MAX: usize = 64;
+pub(crate) const QUERY_FIELDS_MAX: usize = 64;
 
 /// The maximum memory of the selected fields of one record.
 pub(crate) const SELECTED_BYTES_MAX: usize = 64 << 20;
@@ -51,10 +51,10 @@ pub const STEPS_A_VISIT: u64 = 1 << 10;
 pub(crate) const STEPS_BETWEEN_LOOKS: u64 = 1 << 14;
 
 /// The maximum number of parameters of one request.
-pub const PARAMETERS_MAX: usize = 64;
+pub(crate) const PARAMETERS_MAX: usize = 64;
 
 /// The maximum length of the name of a parameter.
-pub const PARAMETER_NAME_BYTES_MAX: usize = 64;
+pub(crate) const PARAMETER_NAME_BYTES_MAX: usize = 64;
 
 /// The maximum bytes of the parameters of one request. A value counts once, and once more for each use.
 pub const PARAMETER_BYTES_MAX: usize = 64 << 10;

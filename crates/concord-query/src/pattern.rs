@@ -23,7 +23,7 @@ use concord_core::limits::PATTERN_INSTRUCTIONS_MAX;
 use concord_core::pattern::{Assertion, CHARACTER_MAX, Pattern};
 
 /// The maximum length of a pattern's text in bytes.
-pub const PATTERN_TEXT_BYTES_MAX: usize = 4 << 10;
+pub(crate) const PATTERN_TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// The maximum nesting of groups.
 const NESTING_MAX: usize = 64;
@@ -58,7 +58,7 @@ pub fn parse(text: &str) -> Result<Pattern, InvalidPattern> {
 
 /// Returns the prefix that every match of the pattern starts with.
 #[must_use]
-pub fn literal_prefix(text: &str) -> Vec<u8> {
+pub(crate) fn literal_prefix(text: &str) -> Vec<u8> {
     let Ok(Node::Sequence(parts)) = tree(text) else {
         return Vec::new();
     };

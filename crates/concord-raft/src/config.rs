@@ -72,7 +72,7 @@ impl NodeConfig {
     /// # Errors
     ///
     /// Returns [`StartError::InvalidConfig`] with the name of the invalid setting. Nothing was written.
-    pub fn check(&self) -> Result<(), StartError> {
+    pub(crate) fn check(&self) -> Result<(), StartError> {
         if self.node_id.is_some_and(|id| id.get() == 0) {
             return Err(invalid("node_id must not be 0"));
         }

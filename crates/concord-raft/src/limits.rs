@@ -4,22 +4,22 @@ use std::time::Duration;
 
 /// The largest number of entries kept behind a snapshot. With more than openraft's snapshot threshold, a follower
 /// that needs them would wait for a snapshot that it never gets.
-pub const LOG_ENTRIES_KEPT_MAX: u64 = 10_000_000;
+pub(crate) const LOG_ENTRIES_KEPT_MAX: u64 = 10_000_000;
 
 /// The largest size of a peer's address, `host:port`.
-pub const ADDRESS_BYTES_MAX: usize = 300;
+pub(crate) const ADDRESS_BYTES_MAX: usize = 300;
 
 /// The largest number of members, voters and learners, in a stored membership.
-pub const MEMBERS_MAX: usize = 1024;
+pub(crate) const MEMBERS_MAX: usize = 1024;
 
 /// The smallest log segment, for tests and tiny disks.
 pub const LOG_SEGMENT_BYTES_MIN: u64 = 8 << 10;
 
 /// The largest log segment. The length of a frame has 32 bits.
-pub const LOG_SEGMENT_BYTES_MAX: u64 = 1 << 30;
+pub(crate) const LOG_SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
 /// The number of requests that may wait for the log writer. Further requests wait for a free place.
-pub const LOG_QUEUE_REQUESTS: usize = 1024;
+pub(crate) const LOG_QUEUE_REQUESTS: usize = 1024;
 
 /// The largest entry that a caller syncs and applies in its own thread.
 pub(crate) const LONE_WRITE_BYTES_MAX: usize = 32 << 10;
@@ -29,10 +29,10 @@ pub(crate) const LONE_WRITE_BYTES_MAX: usize = 32 << 10;
 pub(crate) const ALONE_IN_A_ROW: u32 = 4;
 
 /// The log writer closes a frame at this size. A larger entry gets a frame of its own.
-pub const LOG_FRAME_BYTES: usize = 4 << 20;
+pub(crate) const LOG_FRAME_BYTES: usize = 4 << 20;
 
 /// The size of one read when the log is replayed or read back.
-pub const LOG_READ_BYTES: usize = 1 << 20;
+pub(crate) const LOG_READ_BYTES: usize = 1 << 20;
 
 /// The sparse index of the log stores one position for about this many bytes.
 pub const LOG_POSITION_EVERY_BYTES: u64 = 32 << 10;
@@ -42,10 +42,10 @@ pub const LOG_READ_ENTRIES_BYTES: usize = 2 << 20;
 
 /// The size of the newest entries that stay in memory unless configured otherwise. This is what may be in flight
 /// to a follower. Followers further behind are served from the page cache.
-pub const LOG_TAIL_BYTES: usize = APPEND_IN_FLIGHT_BYTES;
+pub(crate) const LOG_TAIL_BYTES: usize = APPEND_IN_FLIGHT_BYTES;
 
 /// The largest size of a small file such as the identity, and of a snapshot's header.
-pub const SMALL_FILE_BYTES: usize = 1 << 20;
+pub(crate) const SMALL_FILE_BYTES: usize = 1 << 20;
 
 /// The largest size of the list of removed members, with 8 bytes for each. A cluster that removes one a minute reaches it after
 /// 16 years.
@@ -57,42 +57,42 @@ pub const SNAPSHOT_CHUNK_BYTES: usize =
     2 * concord_core::limits::SNAPSHOT_CHUNK_BYTES + REQUEST_BYTES_MAX + (64 << 10);
 
 /// The largest size of one request.
-pub const REQUEST_BYTES_MAX: usize = 64 << 20;
+pub(crate) const REQUEST_BYTES_MAX: usize = 64 << 20;
 
 /// The number of requests that may wait or be in flight on one node. Further requests are rejected as overload.
-pub const PROPOSALS_MAX: u64 = 16_384;
+pub(crate) const PROPOSALS_MAX: u64 = 16_384;
 
 /// The total size of these requests.
-pub const PROPOSAL_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const PROPOSAL_BYTES_MAX: u64 = 256 << 20;
 
 /// The number of requests that may be sent and not answered. Together with answered requests between them, their
 /// numbers must fit into the session window of the state machine, with some reserve.
-pub const PROPOSALS_SENT_MAX: usize = 8_192;
+pub(crate) const PROPOSALS_SENT_MAX: usize = 8_192;
 
 /// The total size of the requests in one group or entry. A single larger request is allowed.
-pub const ENTRY_BYTES_MAX: usize = 1 << 20;
+pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// The number of requests in one group or entry.
-pub const ENTRY_REQUESTS_MAX: usize = 4_096;
+pub(crate) const ENTRY_REQUESTS_MAX: usize = 4_096;
 
 /// The number of entries that a leader has in flight, and of groups that a proposer has in flight to a leader.
-pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
+pub(crate) const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 
 /// The number of groups from other nodes that may wait for the leader's next entry.
-pub const FORWARDED_GROUPS_MAX: usize = 256;
+pub(crate) const FORWARDED_GROUPS_MAX: usize = 256;
 
 /// The number of groups from one peer that may wait or be in flight. Further groups are not read from its stream.
-pub const FORWARDED_GROUPS_PER_PEER_MAX: usize = 2 * ENTRIES_IN_FLIGHT_MAX;
+pub(crate) const FORWARDED_GROUPS_PER_PEER_MAX: usize = 2 * ENTRIES_IN_FLIGHT_MAX;
 
 /// The total size of the replies in one message to another proposer. A single larger reply is allowed.
-pub const REPLY_MESSAGE_BYTES_MAX: usize = 1 << 20;
+pub(crate) const REPLY_MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 /// The number of reads that may wait on one node. Further reads are rejected as overload. Reads that are answered at once do
 /// not count.
-pub const READS_WAITING_MAX: usize = 65_536;
+pub(crate) const READS_WAITING_MAX: usize = 65_536;
 
 /// The longest time for one read round. After it the round is repeated.
-pub const READ_ROUND_MAX: Duration = Duration::from_secs(1);
+pub(crate) const READ_ROUND_MAX: Duration = Duration::from_secs(1);
 
 /// How long a read round may take before the next one begins beside it. On a near network, rounds end earlier.
 pub const READ_ROUND_GAP: Duration = Duration::from_millis(4);
@@ -105,10 +105,10 @@ pub const READ_ROUNDS_MAX: usize = 64;
 pub const REASON_BYTES_MAX: usize = 1_000;
 
 /// The longest release name that a node sends to others.
-pub const PRODUCT_BYTES_MAX: usize = 64;
+pub(crate) const PRODUCT_BYTES_MAX: usize = 64;
 
 /// The longest URL for clients that a node sends to others: `https://` and an address.
-pub const CLIENT_URL_BYTES_MAX: usize = ADDRESS_BYTES_MAX + 8;
+pub(crate) const CLIENT_URL_BYTES_MAX: usize = ADDRESS_BYTES_MAX + 8;
 
 /// The largest number of voters. More than seven make every write slower and improve safety little.
 pub const VOTERS_MAX: usize = 15;
@@ -118,10 +118,10 @@ pub const VOTERS_MAX: usize = 15;
 pub const SEEDS_MAX: usize = 16;
 
 /// The longest name of a zone.
-pub const ZONE_BYTES_MAX: usize = 64;
+pub(crate) const ZONE_BYTES_MAX: usize = 64;
 
 /// The longest name of a cluster.
-pub const CLUSTER_NAME_BYTES_MAX: usize = 128;
+pub(crate) const CLUSTER_NAME_BYTES_MAX: usize = 128;
 
 /// The most addresses of other clusters that a node remembers.
 pub(crate) const CALLERS_MAX: usize = 16;
@@ -138,7 +138,7 @@ pub(crate) const NUMBER_MAX: u64 = 1 << 62;
 pub(crate) const APPEND_ENTRIES_MAX: usize = 1_024;
 
 /// The largest size of an entry: one request of the largest size, and the batch around it.
-pub const LARGEST_ENTRY_BYTES: usize = REQUEST_BYTES_MAX + (4 << 10);
+pub(crate) const LARGEST_ENTRY_BYTES: usize = REQUEST_BYTES_MAX + (4 << 10);
 
 /// The number of unanswered append requests to one follower. A few cover the round trip; deep pipelines reduce
 /// batching on a LAN (hashicorp/raft#541).
@@ -166,7 +166,7 @@ pub(crate) const SNAPSHOTS_KEPT: usize = 1;
 pub(crate) const REMOVED_MAX: usize = 16_384;
 
 /// How many entries a learner may be behind when it becomes a voter.
-pub const PROMOTE_LAG_MAX: u64 = 1_000;
+pub(crate) const PROMOTE_LAG_MAX: u64 = 1_000;
 
 /// The number of suggested members that a node asks in one round while it looks for a cluster.
 pub(crate) const SUGGESTIONS_ASKED_MAX: usize = 8;

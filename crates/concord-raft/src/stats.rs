@@ -44,7 +44,7 @@ impl Default for Histogram {
 
 impl Histogram {
     /// Records a value.
-    pub fn record(&self, value: u64) {
+    pub(crate) fn record(&self, value: u64) {
         // The exponent of the smallest power of two that is not below `value`.
         let bits = u64::BITS - value.saturating_sub(1).leading_zeros();
         let bucket = usize::try_from(bits).map_or(BUCKETS, |bits| bits.min(BUCKETS));

@@ -266,7 +266,7 @@ impl StorageError {
     }
 
     /// Whether the same call may succeed later without a restart: once there is space again, or fewer open files.
-    pub fn passes(&self) -> bool {
+    pub(crate) fn passes(&self) -> bool {
         match self {
             Self::Full { .. } => true,
             Self::Io { source, .. } => NO_DESCRIPTOR.has(source),

@@ -83,7 +83,7 @@ pub struct Peer {
 
 impl Peer {
     /// Returns whether the member is a read replica, which never votes.
-    pub const fn is_replica(&self) -> bool {
+    pub(crate) const fn is_replica(&self) -> bool {
         crate::generation::is_replica(self.store_id)
     }
 }

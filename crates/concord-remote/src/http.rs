@@ -52,7 +52,7 @@ pub use self::tls::ClientTls;
 use crate::api::OkBody;
 use crate::api::header::REVISION;
 use crate::endpoint_order::EndpointOrder;
-pub use crate::failover::TIMEOUT_MAX;
+use crate::failover::TIMEOUT_MAX;
 
 /// The connection timeout, after which the client tries the next node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -286,12 +286,12 @@ impl Answer {
     }
 
     /// Returns a header as text.
-    pub fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
 
     /// Returns the media type without its parameters.
-    pub fn media_type(&self) -> &str {
+    pub(crate) fn media_type(&self) -> &str {
         let full = self.header(CONTENT_TYPE.as_str()).unwrap_or_default();
         full.split(';').next().unwrap_or_default().trim()
     }

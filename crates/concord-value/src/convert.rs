@@ -14,7 +14,7 @@ pub struct UnfitValue(String);
 
 impl UnfitValue {
     /// Creates the error with a reason for people.
-    pub fn new(reason: impl Into<String>) -> Self {
+    pub(crate) fn new(reason: impl Into<String>) -> Self {
         Self(reason.into())
     }
 

@@ -20,4 +20,4 @@ pub use self::json::{PackedJson, packed_from_json};
 pub use self::tree::read_tree;
 #[doc(hidden)]
 pub use self::typed::read_stored;
-pub use self::typed::{Doc, ToDoc, read_document, read_text};
+pub use self::typed::{Doc, ToDoc, read_text};

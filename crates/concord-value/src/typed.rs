@@ -89,7 +89,7 @@ mod sealed {
     impl Sealed for super::Record {}
 }
 
-/// Converts the bytes of a value to a `T`, with the results and errors of [`read_document`].
+/// Converts the bytes of a value to a `T`, with the same results and errors as from its decoded document.
 ///
 /// # Errors
 ///
@@ -113,7 +113,7 @@ pub fn read_stored<T: DeserializeOwned>(format: ValueFormat, bytes: &[u8]) -> Re
 /// # Errors
 ///
 /// If the value is not a document, or does not match `T`.
-pub fn read_document<T: DeserializeOwned>(
+pub(crate) fn read_document<T: DeserializeOwned>(
     format: ValueFormat,
     document: Option<Document>,
 ) -> Result<T, UnfitValue> {

@@ -73,10 +73,10 @@ fn lines_from(dir: &Path, from: u64) -> Vec<String> {
     let text = String::from_utf8(bytes).unwrap();
     let exported: Vec<String> = text.lines().map(str::to_owned).collect();
     for oldest_first in [true, false] {
-        let mut page = log.page(&filter, oldest_first, 3, None).unwrap();
+        let mut page = log.search(&filter, oldest_first, 3, None).unwrap().0;
         let mut found = page.lines;
         while page.next.is_some() {
-            page = log.page(&filter, oldest_first, 3, page.next).unwrap();
+            page = log.search(&filter, oldest_first, 3, page.next).unwrap().0;
             found.extend(page.lines);
         }
         if !oldest_first {

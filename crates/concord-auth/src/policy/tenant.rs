@@ -87,7 +87,7 @@ impl TenantId {
 
     /// Returns the tenant that this role belongs to. `None` if it is not a tenant role.
     #[must_use]
-    pub fn of_role(role: &Name) -> Option<Self> {
+    pub(crate) fn of_role(role: &Name) -> Option<Self> {
         let id = role.as_str().strip_prefix(TENANT_ROLE_PREFIX)?;
         Self::new(id).ok()
     }

@@ -14,7 +14,7 @@ impl<R: Records> Policy<R> {
     /// # Errors
     ///
     /// If its record cannot be read.
-    pub fn last_used_day(&self, id: TokenId) -> Result<Option<u32>, Unreadable> {
+    pub(crate) fn last_used_day(&self, id: TokenId) -> Result<Option<u32>, Unreadable> {
         let key = stored::used_key(id);
         let record = self.records.get(&key);
         record.map(|record| stored::decode_day(&key, &record)).transpose()

@@ -25,7 +25,7 @@ use crate::principal::Principal;
 use crate::token::{TokenHash, TokenId, Unauthorized};
 
 /// The maximum number of logins of one user. If a user has more, the one that expires first ends early.
-pub const LOGINS_PER_USER_MAX: usize = 4_096;
+pub(crate) const LOGINS_PER_USER_MAX: usize = 4_096;
 
 /// How many other logins a new login looks at, to remove those that have expired. One in this many can be left.
 const SWEPT: usize = 32;

@@ -81,7 +81,7 @@ impl CertificateFacts {
     /// # Errors
     ///
     /// If it is malformed.
-    pub fn read_issuer(der: &CertificateDer<'_>) -> Result<Self, UnfitCertificate> {
+    pub(crate) fn read_issuer(der: &CertificateDer<'_>) -> Result<Self, UnfitCertificate> {
         read_outline(der).ok_or(UnfitCertificate("certificate is malformed"))
     }
 

@@ -69,7 +69,7 @@ impl Group {
 
     /// Returns an upper bound, close to the real value, of the bytes that [`Group::encode`] appends.
     #[must_use]
-    pub fn encoded_len_max(&self) -> usize {
+    pub(crate) fn encoded_len_max(&self) -> usize {
         group_len_max(self).saturating_add(1)
     }
 

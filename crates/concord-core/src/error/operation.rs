@@ -69,7 +69,7 @@ impl Error {
 
     /// Sets the record that a condition was checked against.
     #[must_use]
-    pub fn with_current(mut self, current: Option<Record>) -> Self {
+    pub(crate) fn with_current(mut self, current: Option<Record>) -> Self {
         self.0.current = current;
         self
     }

@@ -116,9 +116,8 @@ impl IndexDefinition {
     }
 
     /// Returns the encoded values of a record by the newest rules, in order. The entries for queries follow them.
-    #[doc(hidden)]
     #[must_use]
-    pub fn values_of(&self, scope: &Scope<'_>) -> BTreeSet<Vec<u8>> {
+    pub(crate) fn values_of(&self, scope: &Scope<'_>) -> BTreeSet<Vec<u8>> {
         if self.fields.is_empty() {
             return self
                 .extractor

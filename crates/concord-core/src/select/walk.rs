@@ -112,23 +112,14 @@ impl ReadView {
         candidates(self.state(), access, walk, visit)
     }
 
-    /// Returns whether the candidates come in order. They do not if the index contains some of them only in
-    /// part.
-    ///
-    /// # Errors
-    ///
-    /// Like [`ReadView::candidates`].
-    pub fn is_in_order(&self, access: &Access, revision: Revision) -> Result<bool, ViewError> {
-        self.is_shown_in_order(access, revision, None)
-    }
-
-    /// Like [`ReadView::is_in_order`], but only for the candidates that a filter shows.
+    /// Returns whether the candidates that a filter shows come in order. They do not if the index contains some of them
+    /// only in part.
     ///
     /// # Errors
     ///
     /// Like [`ReadView::candidates`].
     #[doc(hidden)]
-    pub fn is_shown_in_order(
+    pub fn is_in_order(
         &self,
         access: &Access,
         revision: Revision,

@@ -40,7 +40,7 @@ impl<'a> Cell<'a> {
 
     /// Returns the cell independent of the tree: a copy of a small cell, a reference to a large one.
     #[must_use]
-    pub fn to_owned(self) -> OwnedCell {
+    pub(crate) fn to_owned(self) -> OwnedCell {
         match self.shared {
             Some(shared) => OwnedCell(Repr::Shared(Arc::clone(shared))),
             None => OwnedCell(Repr::Own(self.bytes.into())),
@@ -89,7 +89,7 @@ pub(super) enum Repr {
 impl OwnedCell {
     /// Returns the bytes in an `Arc`. Copies a small cell but not a large one.
     #[must_use]
-    pub fn into_shared(self) -> Arc<[u8]> {
+    pub(crate) fn into_shared(self) -> Arc<[u8]> {
         match self.0 {
             Repr::Own(bytes) => bytes.into(),
             Repr::Shared(bytes) => bytes,
@@ -183,15 +183,6 @@ impl PinnedCell {
             Some(range) => Pin::Page(Arc::clone(leaf), range),
             None => Pin::Patch(Arc::clone(leaf), slot, seen),
         })
-    }
-
-    /// Returns an owned cell that keeps no other data in memory. Copies a small cell but not a large one.
-    #[must_use]
-    pub fn to_owned(&self) -> OwnedCell {
-        match &self.0 {
-            Pin::Page(..) | Pin::Patch(..) => (**self).into(),
-            Pin::Shared(bytes) => OwnedCell(Repr::Shared(Arc::clone(bytes))),
-        }
     }
 }
 

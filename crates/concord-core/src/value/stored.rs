@@ -107,7 +107,7 @@ impl StoredValue {
     /// # Errors
     ///
     /// If the value is corrupt. It then stays unchanged.
-    pub fn make_plain(&mut self) -> Result<(), CorruptValue> {
+    pub(crate) fn make_plain(&mut self) -> Result<(), CorruptValue> {
         if self.is_packed {
             self.bytes = Bytes::from(unpack(self.format, &self.bytes)?);
             self.is_packed = false;
@@ -220,7 +220,7 @@ impl<'a> StoredRef<'a> {
     /// # Errors
     ///
     /// If the compressed value is corrupt.
-    pub fn content(&self) -> Result<Cow<'a, [u8]>, CorruptValue> {
+    pub(crate) fn content(&self) -> Result<Cow<'a, [u8]>, CorruptValue> {
         if self.is_packed {
             unpack(self.format, self.bytes).map(Cow::Owned)
         } else {
@@ -248,7 +248,7 @@ impl<'a> StoredRef<'a> {
     /// # Errors
     ///
     /// If the compressed value is corrupt before the first difference.
-    pub fn compare(&self, other: &[u8]) -> Result<Ordering, CorruptValue> {
+    pub(crate) fn compare(&self, other: &[u8]) -> Result<Ordering, CorruptValue> {
         if self.is_packed {
             compare(self.bytes, other)
         } else {

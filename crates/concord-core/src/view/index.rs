@@ -143,8 +143,7 @@ impl IndexRequest {
     /// # Errors
     ///
     /// [`ViewError::IndexFieldCount`] if a bound has more fields than the index.
-    #[doc(hidden)]
-    pub fn bounds(&self, definition: &IndexDefinition) -> Result<Option<Entries>, ViewError> {
+    pub(crate) fn bounds(&self, definition: &IndexDefinition) -> Result<Option<Entries>, ViewError> {
         definition.bounds(&self.from, &self.to, INDEX_VALUE_BYTES_MAX)
     }
 }

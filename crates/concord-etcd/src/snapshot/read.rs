@@ -44,7 +44,6 @@ pub struct SnapshotFile<F> {
     file: F,
     /// The size of the database, without the SHA-256.
     bytes: u64,
-    has_digest: bool,
     meta: Meta,
 }
 
@@ -97,24 +96,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
             let what = format!("the file is cut off: the database has {needed} bytes");
             return Err(SnapshotError::damaged(bytes, what));
         }
-        Ok(Self {
-            file,
-            bytes,
-            has_digest,
-            meta,
-        })
-    }
-
-    /// Returns whether the file has a SHA-256. A copy of `member/snap/db` has none, so not all damage is found.
-    #[must_use]
-    pub const fn has_digest(&self) -> bool {
-        self.has_digest
-    }
-
-    /// Returns the size of the database.
-    #[must_use]
-    pub const fn size_bytes(&self) -> u64 {
-        self.bytes
+        Ok(Self { file, bytes, meta })
     }
 
     /// Returns whether no writer has committed since the file was opened.

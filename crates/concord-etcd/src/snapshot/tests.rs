@@ -34,7 +34,6 @@ fn live(file: Vec<u8>) -> Result<Vec<SnapshotKey>, SnapshotError> {
 fn snapshots_of_etcd_have_the_keys_that_etcd_returns() {
     for release in ["3.4", "3.5"] {
         let mut file = open(sample(release)).unwrap();
-        assert!(file.has_digest());
         let leases = file.leases().unwrap();
         let lengths: Vec<i64> = leases.iter().map(|lease| lease.ttl_seconds).collect();
         assert_eq!(lengths, [600, 1200]);
@@ -73,7 +72,6 @@ fn snapshots_of_etcd_have_the_keys_that_etcd_returns() {
 fn a_copy_of_the_database_has_no_digest_and_the_same_keys() {
     let mut copy = sample("3.5");
     copy.truncate(copy.len() - 32);
-    assert!(!open(copy.clone()).unwrap().has_digest());
     assert_eq!(live(copy).unwrap(), live(sample("3.5")).unwrap());
 }
 
@@ -284,7 +282,7 @@ async fn a_snapshot_has_the_live_keys_with_their_revisions_versions_and_leases()
     let view = db.backups().view("test").await.unwrap();
     let file = snapshot_of(&view);
     let mut snapshot = open(file.clone()).unwrap();
-    assert!(snapshot.has_digest());
+    assert_eq!(file.len() % 512, 32, "a SHA-256 follows the database");
     let leases: BTreeMap<i64, i64> = snapshot
         .leases()
         .unwrap()

@@ -144,26 +144,6 @@ impl Concord {
         Ok(self.token_details(token).await?.token)
     }
 
-    /// Returns the earlier secrets of a rotated token that are still valid, newest first.
-    ///
-    /// # Errors
-    ///
-    /// `not_found`, `forbidden`; otherwise those of [`Concord::get`].
-    pub async fn old_secrets(&self, token: &str) -> Result<Vec<OldSecret>, Error> {
-        Ok(self.token_details(token).await?.old_secrets)
-    }
-
-    /// Returns tokens as [`Concord::tokens`] does, each with its earlier secrets.
-    pub async fn tokens_with_secrets(
-        &self,
-        after: Option<TokenId>,
-    ) -> Result<Vec<(TokenInfo, Vec<OldSecret>)>, Error> {
-        let found = self.tokens_with_details(after).await?.into_iter();
-        Ok(found
-            .map(|details| (details.token, details.old_secrets))
-            .collect())
-    }
-
     /// Returns a token with its earlier secrets, and whether it has a password.
     ///
     /// # Errors
@@ -496,7 +476,10 @@ mod tests {
         let grace = Duration::from_secs(60);
         let rotated = db.rotate_token("a", grace).await.unwrap();
         let known = db.as_principal(rotated.secret.expose()).whoami().await.unwrap();
-        assert_eq!(known.old_secrets, db.old_secrets("a").await.unwrap());
+        assert_eq!(
+            known.old_secrets,
+            db.token_details("a").await.unwrap().old_secrets
+        );
         assert_eq!(known.old_secrets.len(), 1);
         db.shutdown().await.unwrap();
     }

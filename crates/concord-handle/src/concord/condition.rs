@@ -12,12 +12,6 @@ use super::text_times::{ComparedField, Rows};
 use super::write::{Delete, Put, Write};
 use crate::error::Error;
 
-/// Parses an expression.
-pub fn predicate(text: &str) -> Result<concord_core::Expression, Error> {
-    let parsed = concord_query::expression::Parameters::new().predicate(Some(text))?;
-    Ok(parsed.expect("a text gives an expression"))
-}
-
 /// The condition of a write, as its builder collects it.
 #[derive(Debug)]
 pub struct Only {

@@ -18,8 +18,7 @@ use crate::error::{Error, ErrorKind};
 use crate::txn::{StepResult, Transaction};
 
 /// Returns whether the current request has a write id, and so may be the retry of one that was applied.
-#[doc(hidden)]
-pub fn has_write_id() -> bool {
+pub(crate) fn has_write_id() -> bool {
     next_write_id().is_some()
 }
 

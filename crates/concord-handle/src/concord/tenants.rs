@@ -209,17 +209,7 @@ impl<'a> Tenants<'a> {
     ///
     /// `not_found`, `forbidden`; otherwise those of [`Concord::get`].
     pub async fn usage(&self, id: &str) -> Result<TenantUsage, Error> {
-        Ok(self.quota_and_usage(id).await?.1)
-    }
-
-    /// Returns the usage together with the quotas.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Tenants::usage`].
-    pub async fn quota_and_usage(&self, id: &str) -> Result<(Quota, TenantUsage), Error> {
-        let tenant = self.report(id).await?;
-        Ok((tenant.quota, tenant.usage))
+        Ok(self.report(id).await?.usage)
     }
 
     /// Returns a tenant as [`Tenants::get`] does, to every caller that may read its usage.

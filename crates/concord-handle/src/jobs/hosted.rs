@@ -164,7 +164,7 @@ pub struct Renewal {
     pub cancelled: Vec<ClaimToken>,
     /// Its other claims that have ended.
     pub lost: Vec<ClaimToken>,
-    /// What the next renewal passes to [`HostedWorker::renew_after`].
+    /// What the next renewal passes to [`HostedWorker::renew`].
     pub revision: Revision,
 }
 
@@ -233,13 +233,9 @@ impl HostedWorker {
         format!("{:016x}", self.lease.get())
     }
 
-    /// Renews the lease, and compares the claims that the client holds with those of the store.
-    pub async fn renew(&self, held: BTreeSet<ClaimToken>) -> Result<Renewal, Error> {
-        self.renew_after(held, None).await
-    }
-
-    /// Does the same for a list that the client has made after it had received this [`Renewal::revision`].
-    pub async fn renew_after(
+    /// Renews the lease, and compares the claims that the client holds with those of the store. `listed_after` is the last
+    /// [`Renewal::revision`] that the client had received when it listed them.
+    pub async fn renew(
         &self,
         held: BTreeSet<ClaimToken>,
         listed_after: Option<Revision>,

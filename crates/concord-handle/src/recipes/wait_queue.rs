@@ -147,7 +147,7 @@ impl WaitQueue {
         seen_keys(concord, place, plan).await.map(Self::new)
     }
 
-    pub fn into_first(self) -> Option<Holder> {
+    pub(crate) fn into_first(self) -> Option<Holder> {
         self.holders.into_iter().next()
     }
 }

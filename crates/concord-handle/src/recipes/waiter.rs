@@ -225,7 +225,7 @@ impl LockRequest {
     /// # Errors
     ///
     /// `forbidden`, and `invalid_request` for an invalid name.
-    pub async fn check_hold(&self) -> Result<(), Error> {
+    pub(crate) async fn check_hold(&self) -> Result<(), Error> {
         self.check_rights(&self.place.clone()?).await
     }
 
@@ -315,7 +315,7 @@ impl LockRequest {
 
     /// Returns the error for a client that has not got the name: `condition_failed` with the holder, or the error of
     /// reading the queue.
-    pub async fn held_by_another(&self) -> Error {
+    pub(crate) async fn held_by_another(&self) -> Error {
         match self.line().await {
             Ok(line) => self.held_by(line.holders.first()),
             Err(error) => error,
@@ -339,14 +339,13 @@ impl LockRequest {
 
     /// Enters the queue with one write, and reads nothing before it: for a request with a write id and a lease. Unless the
     /// client `waits`, the queue must be empty.
-    #[doc(hidden)]
-    pub async fn enter_once(&self, waits: bool) -> Result<Option<Waiter>, Error> {
+    pub(crate) async fn enter_once(&self, waits: bool) -> Result<Option<Waiter>, Error> {
         let is_empty = entrance::is_empty(&self.place.clone()?);
         self.enter_if(Vec::from_iter((!waits).then_some(is_empty))).await
     }
 
     /// Takes the place if the queue is empty.
-    pub async fn try_alone(&self) -> Result<Option<Waiter>, Error> {
+    pub(crate) async fn try_alone(&self) -> Result<Option<Waiter>, Error> {
         self.check_hold().await?;
         // Reading the queue costs less than a lease that is not needed.
         let first = self.line().await?.into_first();
@@ -423,8 +422,7 @@ impl Waiter {
     }
 
     /// Waits until this client is the first in the queue. It does not enter again after the loss of its key.
-    #[doc(hidden)]
-    pub async fn wait_until_first(&self) -> Result<(), Error> {
+    pub(crate) async fn wait_until_first(&self) -> Result<(), Error> {
         self.wait(&|earlier| behind(earlier.last())).await.map(drop)
     }
 
@@ -452,7 +450,7 @@ impl Waiter {
         &self.own.key
     }
 
-    pub fn token(&self) -> Revision {
+    pub(crate) fn token(&self) -> Revision {
         self.own.token
     }
 
@@ -464,7 +462,7 @@ impl Waiter {
         &self.place
     }
 
-    pub fn lease(&self) -> LeaseId {
+    pub(crate) fn lease(&self) -> LeaseId {
         self.lease.id()
     }
 
@@ -513,13 +511,6 @@ impl Waiter {
     pub(crate) fn lost_error(&self) -> Error {
         let message = format!("{} is no longer held: its lease has ended", self.place.name());
         Error::new(ErrorKind::LeaseNotFound, message).with("lease", self.lease().get())
-    }
-
-    /// Transfers the lease to the caller, who has to renew it from then on.
-    pub fn hand_over(self) {
-        if let Lease::Ours(own) = self.lease {
-            own.hand_over();
-        }
     }
 
     /// Revokes the lease, which deletes the key.

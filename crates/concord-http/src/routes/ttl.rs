@@ -169,13 +169,8 @@ pub struct HistoryAnswer<'a> {
 }
 
 impl<'a> HistoryAnswer<'a> {
-    /// Converts the answer of the handle.
-    pub fn new(found: &'a Answer<HistoryEntries>) -> Self {
-        Self::with_restores(found, &[])
-    }
-
-    /// Does the same, and marks the versions that these restores made.
-    pub fn with_restores(found: &'a Answer<HistoryEntries>, restores: &[PastRestore]) -> Self {
+    /// Converts the answer of the handle, and marks the versions that these restores made.
+    pub fn new(found: &'a Answer<HistoryEntries>, restores: &[PastRestore]) -> Self {
         let origins = found.times.iter().zip(&found.authors);
         let versions = found
             .versions
@@ -291,8 +286,8 @@ pub(crate) async fn history(
     }
     let found = history.await?;
     let answer = match app.concord.node() {
-        Ok(node) => HistoryAnswer::with_restores(&found, node.service().node().published().view.restores()),
-        Err(_) => HistoryAnswer::with_restores(&found, &app.concord.restores().await?),
+        Ok(node) => HistoryAnswer::new(&found, node.service().node().published().view.restores()),
+        Err(_) => HistoryAnswer::new(&found, &app.concord.restores().await?),
     };
     ok(answer, found.revision)
 }

@@ -115,12 +115,12 @@ impl Progress {
     }
 
     /// Records that the connection will be closed before a request was read completely.
-    pub fn linger(&self) {
+    pub(crate) fn linger(&self) {
         self.0.lingers.store(true, Ordering::Relaxed);
     }
 
     /// Whether the client may still be sending when the connection is closed.
-    pub fn lingers(&self) -> bool {
+    pub(crate) fn lingers(&self) -> bool {
         self.0.lingers.load(Ordering::Relaxed)
     }
 }

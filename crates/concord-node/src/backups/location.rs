@@ -142,7 +142,7 @@ impl BackupPlace {
     }
 
     /// Returns the continuous archive, if the node has one.
-    pub const fn archive(&self) -> Option<&Past> {
+    pub(crate) const fn archive(&self) -> Option<&Past> {
         self.archive.as_ref()
     }
 
@@ -177,7 +177,7 @@ impl BackupPlace {
     }
 
     /// Returns the interval of scheduled backups, if there is a schedule.
-    pub const fn interval(&self) -> Option<std::time::Duration> {
+    pub(crate) const fn interval(&self) -> Option<std::time::Duration> {
         self.interval
     }
 
@@ -192,7 +192,7 @@ impl BackupPlace {
     }
 
     /// Returns how many backups this node has made.
-    pub const fn counts(&self) -> &BackupCounts {
+    pub(crate) const fn counts(&self) -> &BackupCounts {
         &self.counts
     }
 }
@@ -223,7 +223,7 @@ impl S3Config {
 
 /// The results of the backup runs of this node.
 #[derive(Debug, Default)]
-pub struct BackupCounts {
+pub(crate) struct BackupCounts {
     /// The number of successful backups.
     pub made: AtomicU64,
     /// The number of failed backups.

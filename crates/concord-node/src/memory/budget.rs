@@ -164,7 +164,7 @@ impl Budget {
     }
 
     /// Returns the size of the budget, with the part that only writes get.
-    pub fn total_bytes(&self) -> u64 {
+    pub(crate) fn total_bytes(&self) -> u64 {
         self.bytes_max().saturating_add(self.writes_bytes())
     }
 
@@ -206,13 +206,13 @@ impl Budget {
     }
 
     /// Returns how often work was refused for lack of memory.
-    pub fn refused(&self) -> u64 {
+    pub(crate) fn refused(&self) -> u64 {
         self.0.refused.load(SeqCst)
     }
 
     /// Whether work waits for memory, or old views have taken what is reserved. Caches and work in the background should
     /// then release theirs.
-    pub fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         self.0.waiting.load(SeqCst) > 0
             || (self.0.old_views.load(SeqCst) > 0 && self.0.long.load(SeqCst) > self.replay_bytes())
     }
@@ -233,7 +233,7 @@ impl Budget {
     /// # Errors
     ///
     /// `overloaded`, with the needed and the free size.
-    pub async fn reserve(
+    pub(crate) async fn reserve(
         &self,
         work: &'static str,
         bytes: u64,
@@ -364,7 +364,7 @@ pub struct Reserved {
 
 impl Reserved {
     /// Returns the size of the reservation.
-    pub const fn bytes(&self) -> u64 {
+    pub(crate) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
@@ -374,7 +374,7 @@ impl Reserved {
     /// # Errors
     ///
     /// `overloaded` if the memory is not free. The reservation then stays as it was.
-    pub fn resize(&mut self, bytes: u64) -> Result<(), Error> {
+    pub(crate) fn resize(&mut self, bytes: u64) -> Result<(), Error> {
         if bytes <= self.bytes {
             self.shrink(bytes);
             return Ok(());

@@ -7,7 +7,7 @@ mod requests;
 mod tenants;
 
 pub use self::queues::{QueueFigures, Queues, tenants_with_queues};
-pub use self::removals::Removals;
+pub(crate) use self::removals::Removals;
 pub use self::requests::{Operation, Requests, place as counting_place};
 pub use self::tenants::stored::Largest;
 pub use self::tenants::{OTHERS, TenantRequests};

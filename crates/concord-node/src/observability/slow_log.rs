@@ -17,7 +17,7 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 /// Logs slow requests, if this is configured.
 #[derive(Debug)]
-pub struct SlowLog {
+pub(crate) struct SlowLog {
     threshold: Option<Duration>,
     count: AtomicU64,
     window: Mutex<Window>,
@@ -44,7 +44,7 @@ impl SlowLog {
     }
 
     /// Returns the number of slow requests since the node started.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
 

@@ -209,7 +209,7 @@ impl EventHook {
 
     /// Adds a function, which is called after the others.
     #[must_use]
-    pub fn and(mut self, hook: impl Fn(NodeId, &Event) + Send + Sync + 'static) -> Self {
+    pub(crate) fn and(mut self, hook: impl Fn(NodeId, &Event) + Send + Sync + 'static) -> Self {
         self.0.push(Arc::new(hook));
         self
     }

@@ -93,7 +93,7 @@ pub struct Counts {
 
 impl Counts {
     /// Returns the counts by result. They are all zero for a node without tracing.
-    pub fn each(counts: Option<&Self>) -> [(&'static str, u64); 3] {
+    pub(crate) fn each(counts: Option<&Self>) -> [(&'static str, u64); 3] {
         let of =
             |count: fn(&Self) -> &AtomicU64| counts.map_or(0, |counts| count(counts).load(Ordering::Relaxed));
         [
@@ -133,7 +133,7 @@ impl Traces {
     }
 
     /// Returns the number of spans by result.
-    pub fn counts(&self) -> Option<&Counts> {
+    pub(crate) fn counts(&self) -> Option<&Counts> {
         self.shared.as_ref().map(|shared| &*shared.counts)
     }
 

@@ -89,7 +89,7 @@ impl Caller {
     }
 
     /// Returns the caller whose verified certificate has this name.
-    pub fn called(name: &str) -> Self {
+    pub(crate) fn called(name: &str) -> Self {
         Name::new(name).map_or(Self::Nobody, |name| Self::Certificate(Arc::new(name)))
     }
 

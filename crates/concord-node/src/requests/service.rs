@@ -190,7 +190,7 @@ impl Service {
     }
 
     /// Returns the members that this node has removed automatically.
-    pub const fn removals(&self) -> &Removals {
+    pub(crate) const fn removals(&self) -> &Removals {
         &self.removals
     }
 
@@ -212,7 +212,7 @@ impl Service {
     }
 
     /// Returns the log of slow requests.
-    pub const fn slow(&self) -> &SlowLog {
+    pub(crate) const fn slow(&self) -> &SlowLog {
         &self.slow
     }
 

@@ -87,7 +87,7 @@ impl Link {
     }
 
     /// Wraps a transport, so that the test can cut its connections.
-    pub fn around(&self, inner: Arc<dyn Transport>) -> Arc<dyn Transport> {
+    pub(crate) fn around(&self, inner: Arc<dyn Transport>) -> Arc<dyn Transport> {
         Arc::new(Cuttable {
             link: self.clone(),
             inner,

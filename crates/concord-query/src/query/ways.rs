@@ -143,7 +143,7 @@ impl<'a> Asked<'a, '_> {
         if !self.query.is_ordered_by(access) {
             return Ok(Some(Order::Other));
         }
-        match self.view.is_shown_in_order(access, self.revision()?, self.shown) {
+        match self.view.is_in_order(access, self.revision()?, self.shown) {
             Ok(true) => Ok(Some(Order::Queried)),
             Ok(false) => Ok(Some(Order::Other)),
             Err(ViewError::TooManyChanges { .. }) => Ok(None),

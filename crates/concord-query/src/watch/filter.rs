@@ -150,7 +150,7 @@ impl Kinds {
 
     /// Returns whether the set contains `kind`.
     #[must_use]
-    pub const fn contains(self, kind: ChangeKind) -> bool {
+    pub(crate) const fn contains(self, kind: ChangeKind) -> bool {
         self.0 & Self::bit(kind) != 0
     }
 
@@ -235,13 +235,13 @@ impl Filter {
     /// Returns whether the filter may select a change, by its key and kind only. A change always has a key
     /// (D-EVT-1).
     #[must_use]
-    pub fn may_admit(&self, key: &[u8], kind: ChangeKind) -> bool {
+    pub(crate) fn may_admit(&self, key: &[u8], kind: ChangeKind) -> bool {
         self.kinds.contains(kind) && self.selector.may_match(key)
     }
 
     /// Returns whether the filter selects a change. Adds the number of steps to `work`.
     #[must_use]
-    pub fn admits(&self, change: &Change<'_>, work: &mut u64) -> bool {
+    pub(crate) fn admits(&self, change: &Change<'_>, work: &mut u64) -> bool {
         if !self.kinds.contains(change.kind()) || !self.selector.matches(change.key(), work) {
             return false;
         }

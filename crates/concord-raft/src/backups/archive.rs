@@ -120,16 +120,6 @@ impl Archive {
         Ok(catalog)
     }
 
-    /// Returns the end of the newest series, if it is later than `known`. Lists only newer files.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`StorageError::Io`].
-    pub fn end_after(&self, known: (SeriesId, Mark)) -> Result<Option<(SeriesId, Mark)>, StorageError> {
-        let end = self.catalog_after(&name::prefix(known.0, known.1.index))?.end();
-        Ok(end.filter(|end| (end.0, end.1.index) > (known.0, known.1.index)))
-    }
-
     /// Lists only the files that end with this entry of a series or later, and those of later series.
     ///
     /// # Errors

@@ -288,13 +288,6 @@ impl BackupBytes {
 #[derive(Debug)]
 pub struct BackupChunks(BlockReader);
 
-impl BackupChunks {
-    /// Returns how many bytes of the file were read.
-    pub const fn offset(&self) -> u64 {
-        self.0.offset()
-    }
-}
-
 impl Iterator for BackupChunks {
     type Item = Result<Bytes, StorageError>;
 

@@ -14,7 +14,7 @@ use crate::consensus::message::{self, Body, Cause, Kind, Refusal};
 use crate::ports::{Lane, PeerAddress, Transport};
 
 /// The maximum size of a question or an answer.
-pub const INQUIRY_BYTES_MAX: usize = 8 << 20;
+pub(crate) const INQUIRY_BYTES_MAX: usize = 8 << 20;
 
 /// Answers a question of another member, or says why not.
 pub type Responder = Box<dyn Fn(Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync>;

@@ -404,7 +404,7 @@ impl DataDirectory {
     }
 
     /// Returns the path of the directory.
-    pub fn root(&self) -> &Path {
+    pub(crate) fn root(&self) -> &Path {
         &self.root
     }
 

@@ -138,7 +138,7 @@ impl LogHandle {
     }
 
     /// Returns whether there is no space for the next segment: see [`LogHealth::DiskFull`]. Takes no lock.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.shared.is_full()
     }
 
@@ -301,18 +301,18 @@ impl LogHandle {
     }
 
     /// Returns the counters of the log.
-    pub fn stats(&self) -> &LogStats {
+    pub(crate) fn stats(&self) -> &LogStats {
         &self.shared.stats
     }
 
     /// Returns the size of the records on disk.
-    pub fn kept_bytes(&self) -> u64 {
+    pub(crate) fn kept_bytes(&self) -> u64 {
         self.shared.state.lock().kept_bytes()
     }
 
     /// Returns the last entry that can be purged. Only segments that end at or before entry `upto` are considered,
     /// and the newest `kept_bytes` of them are kept.
-    pub fn purgeable(&self, upto: u64, kept_bytes: u64) -> Option<u64> {
+    pub(crate) fn purgeable(&self, upto: u64, kept_bytes: u64) -> Option<u64> {
         self.shared.state.lock().purgeable(upto, kept_bytes)
     }
 

@@ -95,11 +95,6 @@ impl SimDisk {
         self.0.lock().kill();
     }
 
-    /// Removes all files, as if the disk was replaced. Open files and locks are lost.
-    pub fn wipe(&self) {
-        self.0.lock().wipe();
-    }
-
     /// Lets `changes` more calls change something. Then every call fails, as if the machine had stopped, until
     /// [`SimDisk::power_cut`] or [`SimDisk::kill`].
     pub fn stop_after(&self, changes: u64) {

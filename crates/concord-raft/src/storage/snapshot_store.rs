@@ -345,7 +345,7 @@ impl SnapshotFile {
     /// # Errors
     ///
     /// As [`SnapshotFile::read`].
-    pub fn verify(&self) -> Result<(), StorageError> {
+    pub(crate) fn verify(&self) -> Result<(), StorageError> {
         let verified = self
             .read()
             .and_then(|mut chunks| chunks.try_for_each(|chunk| chunk.map(drop)));

@@ -46,7 +46,7 @@ pub struct ErrorDetails {
 
 impl<'a, D> ErrorBody<'a, D> {
     /// The `status` of an error.
-    pub const STATUS: &'static str = "error";
+    pub(crate) const STATUS: &'static str = "error";
 
     /// Creates an error.
     pub const fn new(error: ErrorPart<'a, D>) -> Self {

@@ -66,22 +66,6 @@ pub struct PutBody<'a> {
     pub value: &'a RawValue,
 }
 
-impl<'a> PutBody<'a> {
-    /// Creates the body for a value in this format, without options.
-    pub const fn new(value: &'a RawValue, format: Format) -> Self {
-        Self {
-            compress: None,
-            expected: None,
-            expected_format: None,
-            format: Some(format),
-            lease: None,
-            return_previous: false,
-            ttl: None,
-            value,
-        }
-    }
-}
-
 /// Does not show the values, which may be secret and large.
 impl fmt::Debug for PutBody<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

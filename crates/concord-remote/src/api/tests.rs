@@ -7,7 +7,6 @@ use concord_core::value::Value;
 use concord_value::document_from_json;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::value::to_raw_value;
 
 use super::*;
 
@@ -172,11 +171,9 @@ fn a_record_is_written_without_an_allocation() {
 /// The same for every put that the server reads.
 #[test]
 fn a_put_is_read_without_an_allocation() {
-    let value = to_raw_value("text").unwrap();
-    let json = serde_json::to_vec(&PutBody::new(&value, Format::Text)).unwrap();
-    assert_eq!(json, br#"{"format":"text","value":"text"}"#);
+    let json = br#"{"format":"text","value":"text"}"#;
     let asked = allocation_counter::measure(|| {
-        let body: PutBody<'_> = serde_json::from_slice(&json).unwrap();
+        let body: PutBody<'_> = serde_json::from_slice(json).unwrap();
         assert_eq!(body.value.get(), r#""text""#);
     });
     assert_eq!(asked.count_total, 0);
@@ -188,6 +185,6 @@ fn no_value_is_in_the_debug_text() {
     assert!(!format!("{:?}", RecordBody::new(&secret)).contains("hunter2"));
     let received = ValueBody::Received("hunter2".into());
     assert!(!format!("{received:?}").contains("hunter2"));
-    let value = to_raw_value("hunter2").unwrap();
-    assert!(!format!("{:?}", PutBody::new(&value, Format::Text)).contains("hunter2"));
+    let put: PutBody<'_> = serde_json::from_str(r#"{"value":"hunter2"}"#).unwrap();
+    assert!(!format!("{put:?}").contains("hunter2"));
 }

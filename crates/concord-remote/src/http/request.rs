@@ -9,7 +9,6 @@ use concord_core::options::REQUEST_TIMEOUT;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
-use serde::Serialize;
 use serde_json::Value;
 
 use super::error::ClientError;
@@ -116,7 +115,7 @@ impl Request {
     }
 
     /// Whether the request has an idempotency key.
-    pub fn is_named(&self) -> bool {
+    pub(crate) fn is_named(&self) -> bool {
         self.name.is_some()
     }
 
@@ -156,7 +155,7 @@ impl Request {
     }
 
     /// Whether the request can be sent again while an earlier attempt may still be applied.
-    pub fn is_repeatable(&self) -> bool {
+    pub(crate) fn is_repeatable(&self) -> bool {
         !self.is_write() || self.is_harmless || self.is_named()
     }
 
@@ -185,20 +184,6 @@ impl Request {
         self
     }
 
-    /// Adds the query parameters that are set in `params`, a type of parameters of [`crate::api`].
-    #[must_use]
-    pub fn params(mut self, params: &impl Serialize) -> Self {
-        // These types are structs of text, numbers and bools, so this always succeeds.
-        if let Ok(Value::Object(fields)) = serde_json::to_value(params) {
-            let set = fields.into_iter().filter(|(_, value)| !value.is_null());
-            self.query.extend(set.map(|(name, value)| {
-                let text = value.as_str().map(str::to_owned);
-                (name.into(), text.unwrap_or_else(|| value.to_string()))
-            }));
-        }
-        self
-    }
-
     /// Sets the media type of the answer.
     #[must_use]
     pub fn accept(mut self, media_type: &'static str) -> Self {
@@ -220,7 +205,7 @@ impl Request {
     }
 
     /// Returns whether the request can change data.
-    pub fn effect(&self) -> Effect {
+    pub(crate) fn effect(&self) -> Effect {
         self.effect
     }
 
@@ -303,7 +288,6 @@ pub fn encode(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::api::{GetParams, PutParams};
 
     use super::*;
 
@@ -312,19 +296,5 @@ mod tests {
         let body = serde_json::json!({ "value": "hunter2" });
         let request = Request::put("/x").json(&body).query("expected", Some("hunter2"));
         assert!(!format!("{request:?}").contains("hunter2"));
-    }
-
-    #[test]
-    fn only_parameters_that_are_set_are_in_the_url() {
-        let get = Request::get("/x").params(&GetParams::default());
-        assert_eq!(get.url("", None), "/x");
-        let put = Request::put("/x").params(&PutParams {
-            ttl: Some("a b".to_owned()),
-            lease: Some(7),
-            return_previous: true,
-            compress: Some(false),
-        });
-        let url = put.url("", None);
-        assert_eq!(url, "/x?compress=false&lease=7&return_previous=true&ttl=a%20b");
     }
 }

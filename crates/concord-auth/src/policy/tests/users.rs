@@ -3,6 +3,7 @@
 use super::*;
 use crate::login::{LoggedIn, LoginToken, ShownLogin};
 use crate::password::{Cost, PasswordHash, SALT_BYTES};
+use crate::policy::user::LOGINS_PER_USER_MAX;
 
 /// A hash that no test verifies, so that it costs nothing.
 fn hash(byte: u8) -> PasswordHash {

@@ -44,7 +44,7 @@ pub(crate) async fn history(
     // They only label versions, so the history is also shown if the rights or the rate of a token refuse this read.
     let restores = db.restores().await.map(|found| found.data).unwrap_or_default();
     if out.is_json() {
-        return out.body(&HistoryAnswer::with_restores(&found, &restores));
+        return out.body(&HistoryAnswer::new(&found, &restores));
     }
     let origins = found.times.iter().zip(&found.authors);
     let rows = found

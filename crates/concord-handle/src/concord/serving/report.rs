@@ -22,15 +22,12 @@ use futures::future::FutureExt as _;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use serde_json::value::RawValue;
 
-pub use self::backups::{
-    ArchiveBody, ArchivedBody, BackupBody, BackupsAnswer, CleanUpAnswer, ListedBody, RemovedAnswer,
-    VerifiedAnswer,
-};
+pub use self::backups::{BackupBody, BackupsAnswer, CleanUpAnswer, RemovedAnswer, VerifiedAnswer};
 pub use self::browse::{BrowseAnswer, BrowseRequest};
 pub use self::health::{ClusterHealth, ComparedCluster};
 pub use self::holders::{HOLDERS_MAX, LeaseHolder, NameBody, NamesAnswer, all_keys, name_of};
 pub use self::restore::{ProgressAnswer, RestoredAnswer};
-pub use self::status::{MemberBody, MembersAnswer, SizeBody, StatusAnswer, VotersAnswer};
+pub use self::status::{MembersAnswer, SizeBody, StatusAnswer, VotersAnswer};
 use super::local::Local;
 use super::local::serve::malformed;
 use crate::concord::call::{self, REPORT};

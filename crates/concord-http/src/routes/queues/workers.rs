@@ -242,7 +242,7 @@ pub(crate) async fn renew_worker(
 ) -> ApiResult {
     let held = body.claims.iter().map(|claim| claim.parse::<ClaimToken>());
     let held = held.collect::<Result<_, _>>()?;
-    let renewal = worker.renew_after(held, body.revision.map(Revision::new)).await?;
+    let renewal = worker.renew(held, body.revision.map(Revision::new)).await?;
     let texts = |claims: &[ClaimToken]| claims.iter().map(ToString::to_string).collect();
     unversioned(RenewedBody {
         ttl_ms: whole_millis(renewal.ttl),

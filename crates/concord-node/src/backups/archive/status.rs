@@ -167,18 +167,18 @@ impl Past {
     }
 
     /// Returns why this node has no proof, if its last check found all files intact and lacked only memory for a replay.
-    pub fn unreplayed(&self) -> Option<String> {
+    pub(crate) fn unreplayed(&self) -> Option<String> {
         let (reason, at, lasts) = self.read(|progress| progress.unreplayed.clone())?;
         (at.elapsed() < lasts && self.proven().is_none() && !self.is_failing()).then_some(reason)
     }
 
     /// Returns whether this node knows that a restore of the newest state fails.
-    pub fn is_damaged(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         self.read(|progress| progress.damage.is_some())
     }
 
     /// Returns the size of the archive when this node last measured it.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.read(|progress| progress.usage.bytes)
     }
 

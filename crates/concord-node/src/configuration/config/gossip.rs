@@ -50,7 +50,7 @@ impl PeerConfig {
     }
 
     /// Returns the number of first members, if the cluster forms by multicast.
-    pub fn expected_members(&self) -> Option<u8> {
+    pub(crate) fn expected_members(&self) -> Option<u8> {
         self.gossip.as_ref()?.expect
     }
 }

@@ -14,7 +14,7 @@ impl PeerConfig {
     /// # Errors
     ///
     /// If the file exists and cannot be read as text.
-    pub fn read_second_secret(&mut self, path: &Path) -> io::Result<()> {
+    pub(crate) fn read_second_secret(&mut self, path: &Path) -> io::Result<()> {
         self.second_secret = match concord_input::secret::read_shared(path) {
             Ok(text) => (!text.is_empty()).then(|| Secret::new(text.as_str())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,

@@ -153,7 +153,7 @@ impl Survey {
     }
 
     /// Returns whether the settings of the program are recorded.
-    pub fn knows_program(&self) -> bool {
+    pub(crate) fn knows_program(&self) -> bool {
         self.found.needs().is_some()
     }
 
@@ -169,18 +169,13 @@ impl Survey {
         recorded.is_some_and(|file| present.is_none_or(|id| id == file.id))
     }
 
-    /// Returns whether the program is `concord serve`. `None` if no program is recorded.
-    pub fn is_on_demand(&self) -> Option<bool> {
-        self.recorded_role().map(Role::is_server)
-    }
-
     /// Returns the role of the recorded program.
     pub fn recorded_role(&self) -> Option<Role> {
         self.found.needs().map(Needs::role)
     }
 
     /// Returns whether a process that owns the directory keeps the program from starting.
-    pub fn blocks_program(&self) -> bool {
+    pub(crate) fn blocks_program(&self) -> bool {
         self.found.needs().is_some_and(|needs| !needs.is_shared)
     }
 
@@ -190,7 +185,7 @@ impl Survey {
     }
 
     /// Returns whether the program has an audit log, and whether that records reads.
-    pub fn audit(&self) -> Option<bool> {
+    pub(crate) fn audit(&self) -> Option<bool> {
         match self.knows_settings() {
             true => self.audit_needs().map(|audit| audit.log_reads),
             false => self.facts.audit_gap.is_some().then_some(false),

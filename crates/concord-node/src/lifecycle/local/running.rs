@@ -202,7 +202,7 @@ impl Running {
     }
 
     /// Returns the statistics of gossip, if it is enabled.
-    pub fn gossip_stats(&self) -> Option<concord_net::gossip::GossipStats> {
+    pub(crate) fn gossip_stats(&self) -> Option<concord_net::gossip::GossipStats> {
         self.gossip.as_ref().map(Gossip::stats)
     }
 

@@ -28,7 +28,7 @@ pub struct OldView {
 
 impl OldView {
     /// Begins to count for `view`. `work` is the subject of an error's sentence.
-    pub fn new(budget: &Budget, work: &'static str, views: Views<ReadView>, view: &ReadView) -> Self {
+    pub(crate) fn new(budget: &Budget, work: &'static str, views: Views<ReadView>, view: &ReadView) -> Self {
         Self {
             views,
             reserved: budget.nothing(work, Part::Long),

@@ -86,7 +86,7 @@ pub fn tenants_with_queues(view: &ReadView) -> Vec<String> {
 
 impl Queues {
     /// Reads the queues, and judges them by this time.
-    pub fn of(view: &ReadView, now: Timestamp) -> Self {
+    pub(crate) fn of(view: &ReadView, now: Timestamp) -> Self {
         let (mut queues, tenants) = (Self::default(), tenants_with_queues(view));
         queues.has_evicted_results = view.contains_key(EVICTED.as_bytes())
             || first(view, &KeyRange::prefix(format!("{EVICTED}#"))).is_some();
@@ -118,7 +118,7 @@ impl Queues {
 
     /// Returns the queues with the most jobs, and one entry for all others. That has the sums of their numbers, and the
     /// greatest ages.
-    pub fn into_measured(mut self) -> Vec<QueueFigures> {
+    pub(crate) fn into_measured(mut self) -> Vec<QueueFigures> {
         let jobs = |queue: &QueueFigures| queue.due + queue.delayed + queue.running + queue.dead;
         // The sort is stable, so every scrape names the same ones of equal queues.
         self.all.sort_by_key(|queue| std::cmp::Reverse(jobs(queue)));

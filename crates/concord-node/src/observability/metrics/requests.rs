@@ -141,7 +141,7 @@ impl Requests {
     }
 
     /// Calls `visit` for each consistency level, with the number of its reads and the durations of those that waited.
-    pub fn each_level(&self, mut visit: impl FnMut(&'static str, u64, HistogramCounts)) {
+    pub(crate) fn each_level(&self, mut visit: impl FnMut(&'static str, u64, HistogramCounts)) {
         for (level, name) in LEVELS.iter().enumerate() {
             let reads = self.shards.iter().filter_map(|shard| shard.reads.get(level));
             let count = reads.map(Counter::get).sum();
@@ -150,7 +150,7 @@ impl Requests {
     }
 
     /// Returns the number of errors by operation and error name.
-    pub fn errors(&self) -> BTreeMap<(&'static str, &'static str), u64> {
+    pub(crate) fn errors(&self) -> BTreeMap<(&'static str, &'static str), u64> {
         self.errors.lock().clone()
     }
 

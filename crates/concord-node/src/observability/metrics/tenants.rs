@@ -64,7 +64,7 @@ impl TenantRequests {
 
     /// Returns the usage of tenants in this view. If the scan of all tenants is slow, the result may come from a
     /// slightly older view.
-    pub fn stored(&self, view: &ReadView) -> Arc<stored::Largest> {
+    pub(crate) fn stored(&self, view: &ReadView) -> Arc<stored::Largest> {
         // Concurrent callers wait here, and receive the same result.
         stored::Found::of(&mut self.stored.lock(), Instant::now(), || {
             stored::Largest::of(view)
@@ -72,7 +72,7 @@ impl TenantRequests {
     }
 
     /// Calls `visit` for each tenant and result with at least one request.
-    pub fn each(&self, mut visit: impl FnMut(&str, &'static str, u64)) {
+    pub(crate) fn each(&self, mut visit: impl FnMut(&str, &'static str, u64)) {
         let counted = self.counted.lock();
         let named = counted.named.iter();
         let named = named.map(|(tenant, counts)| (String::from_utf8_lossy(tenant).into_owned(), counts));

@@ -26,7 +26,7 @@ impl Service {
     }
 
     /// Returns how far the wall clock is ahead, in seconds. Negative if it is behind.
-    pub fn clock_ahead_seconds(&self) -> f64 {
+    pub(crate) fn clock_ahead_seconds(&self) -> f64 {
         self.clock_ahead_ms() as f64 / 1_000.0
     }
 

@@ -50,7 +50,7 @@ impl Service {
     }
 
     /// Returns the metrics of tenants' requests to this node.
-    pub const fn tenant_requests(&self) -> &TenantRequests {
+    pub(crate) const fn tenant_requests(&self) -> &TenantRequests {
         &self.tenants
     }
 }

@@ -262,7 +262,7 @@ impl Catalog {
     }
 
     /// Returns the last series of the last history, and its last entry.
-    pub fn end(&self) -> Option<(SeriesId, Mark)> {
+    pub(crate) fn end(&self) -> Option<(SeriesId, Mark)> {
         self.all.last().map(|series| (series.id, series.end))
     }
 

@@ -180,7 +180,7 @@ impl<'a, M: Machine> Replay<'a, M> {
     /// # Errors
     ///
     /// Those of [`Replay::run`].
-    pub fn run_upto(&mut self, catalog: &Catalog, last: LogIndex) -> Result<(), Error> {
+    pub(crate) fn run_upto(&mut self, catalog: &Catalog, last: LogIndex) -> Result<(), Error> {
         self.advance(catalog, (Some(last), None), &mut |_, _| true)
     }
 

@@ -51,7 +51,10 @@ impl LogReader {
     /// # Errors
     ///
     /// Returns the errors of [`LogReader::entries`].
-    pub async fn some_entries(&mut self, range: impl RangeBounds<u64>) -> Result<Vec<Entry>, StorageError> {
+    pub(crate) async fn some_entries(
+        &mut self,
+        range: impl RangeBounds<u64>,
+    ) -> Result<Vec<Entry>, StorageError> {
         self.read(bounds(range), Budget::of_one_read()).await
     }
 

@@ -234,15 +234,6 @@ impl World {
         self.names = names;
     }
 
-    pub(super) fn wipe(&mut self) {
-        self.kill();
-        self.inodes.clear();
-        self.names.clear();
-        self.durable_names.clear();
-        self.unsynced_names.clear();
-        self.directories.clear();
-    }
-
     pub(super) fn heal(&mut self) {
         self.faults.clear();
         self.stop_after = None;

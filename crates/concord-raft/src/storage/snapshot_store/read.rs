@@ -27,7 +27,7 @@ impl SnapshotReader {
     }
 
     /// Returns the header of the snapshot.
-    pub const fn header(&self) -> &SnapshotHeader {
+    pub(crate) const fn header(&self) -> &SnapshotHeader {
         &self.header
     }
 }

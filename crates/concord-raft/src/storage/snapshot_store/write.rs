@@ -82,7 +82,7 @@ impl SnapshotReceiver {
     }
 
     /// Returns how many bytes have arrived.
-    pub const fn received_bytes(&self) -> u64 {
+    pub(crate) const fn received_bytes(&self) -> u64 {
         self.draft.len()
     }
 

@@ -10,7 +10,8 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use crate::{document_from_json, document_to_json, read_document, read_stored};
+use crate::typed::read_document;
+use crate::{document_from_json, document_to_json, read_stored};
 
 const CHANGED_ROWS: u64 = 400;
 

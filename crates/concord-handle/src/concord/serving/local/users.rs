@@ -217,7 +217,7 @@ impl Concord {
     }
 
     /// Checks that the caller may change the policy, before anything expensive is done for it.
-    pub async fn check_policy_access(&self) -> Result<(), Error> {
+    pub(crate) async fn check_policy_access(&self) -> Result<(), Error> {
         self.local()?.policy_view().await.map(drop)
     }
 }

@@ -62,7 +62,7 @@ impl From<BackupInfo> for BackupBody {
 /// A file in the backup directory, or an object in the bucket.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct ListedBody {
+pub(crate) struct ListedBody {
     /// The name of the backup.
     name: String,
     /// The content of its header. Null if it cannot be read.
@@ -101,7 +101,7 @@ pub struct BackupsAnswer {
 /// The continuous archive, as this node sees it.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct ArchiveBody {
+pub(crate) struct ArchiveBody {
     /// Its folder, in the directory or bucket of the backups.
     location: String,
     /// How long the oldest change that it may lack has waited, in milliseconds.
@@ -137,7 +137,7 @@ pub struct ArchiveBody {
 /// A state in the archive.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct ArchivedBody {
+pub(crate) struct ArchivedBody {
     /// Its revision.
     revision: u64,
     /// Its time, in milliseconds since 1970 by the clock of the cluster.

@@ -121,7 +121,7 @@ struct StorageBody {
 /// A member of the cluster.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct MemberBody {
+pub(crate) struct MemberBody {
     /// The id of the node.
     node_id: u64,
     /// The peer address of the node.

@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 impl Running {
     /// Returns the highest level of each check at the last time: 0 for `ok`, up to 3 for `unavailable`. Empty while
     /// another node leads.
-    pub fn health_levels(&self) -> Vec<(&'static str, u8)> {
+    pub(crate) fn health_levels(&self) -> Vec<(&'static str, u8)> {
         self.trials.levels.lock().clone()
     }
 }
