@@ -8,7 +8,7 @@ use serde::Serialize;
 
 pub(super) use self::bindings::{Bindings, Predicate};
 use super::convert::IntoValue;
-use super::text_times::{ComparedField, Rows};
+use super::text_times::ComparedField;
 use super::write::{Delete, Put, Write};
 use crate::error::Error;
 
@@ -37,7 +37,7 @@ impl Only {
 
     pub(super) fn compared_fields(&self) -> Vec<ComparedField> {
         let predicate = self.predicate.as_ref();
-        predicate.map_or_else(Vec::new, |predicate| predicate.compared_fields(|| Rows::Written))
+        predicate.map_or_else(Vec::new, |predicate| predicate.compared_fields())
     }
 
     pub(super) fn into_condition(mut self) -> Result<Option<Condition>, Error> {

@@ -134,18 +134,13 @@ impl<'a> Query<'a> {
         self
     }
 
-    fn compared_fields(&self) -> Result<Vec<ComparedField>, Error> {
+    /// Returns the steps with their constants, and the fields that they compare with a `Time`.
+    fn take_steps(&mut self) -> Result<(Vec<Step>, Vec<ComparedField>), Error> {
         let filters = self.steps.iter().filter_map(|step| {
             let Step::Filter(filter) = step else { return None };
             Some(filter.as_str())
         });
-        self.bindings
-            .compared_fields(filters, || Rows::of_query(&self.steps))
-    }
-
-    /// Returns the steps with their constants, and the fields that they compare with a `Time`.
-    fn take_steps(&mut self) -> Result<(Vec<Step>, Vec<ComparedField>), Error> {
-        let fields = self.compared_fields()?;
+        let fields = self.bindings.compared_fields(filters)?;
         let constants = std::mem::take(&mut self.bindings).into_constants()?;
         let mut steps = std::mem::take(&mut self.steps);
         steps.extend(
@@ -157,13 +152,15 @@ impl<'a> Query<'a> {
     }
 
     fn found(mut self, output: Output) -> Operation<'a, Result<QueryResult, Error>> {
-        call::checked(self.take_steps(), |(steps, mut fields)| {
-            // The first page has checked them for the later ones.
-            if self.cursor.is_some() {
-                fields.clear();
-            }
+        call::checked(self.take_steps(), |(steps, fields)| {
+            // A probe reads the present. The first page has run it for the later ones.
+            let is_probed = !fields.is_empty() && self.cursor.is_none() && self.revision.is_none();
+            let rows = is_probed.then(|| Rows::of_query(&steps));
             let found = call::query(self.concord, self.plan, steps, output, self.revision, self.cursor);
-            after_check(self.concord, self.plan, fields, found)
+            match rows {
+                Some(rows) => after_check(self.concord, self.plan, fields, rows, found),
+                None => found,
+            }
         })
     }
 
@@ -316,7 +313,6 @@ impl<'a> Query<'a> {
         concord
             .draft(DeleteWhere {
                 is_more: self.cursor.is_some() || self.revision.is_some(),
-                fields: self.compared_fields().unwrap_or_default(),
                 asked: self.take_steps().and_then(|(steps, _)| compile(&steps)),
                 limit: self.limit,
             })
@@ -467,7 +463,6 @@ impl<'a> IntoFuture for ExplainQuery<'a> {
 #[derive(Debug)]
 pub struct DeleteWhere {
     asked: Result<Asked, Error>,
-    fields: Vec<ComparedField>,
     limit: Option<usize>,
     /// Whether a cursor or a revision is set, which a delete does not support.
     is_more: bool,
@@ -487,10 +482,6 @@ pub struct DeletedWhere {
 
 impl WriteKind for DeleteWhere {
     type Answer = DeletedWhere;
-
-    fn compared_fields(&self) -> Vec<ComparedField> {
-        self.fields.clone()
-    }
 
     fn command(self) -> Result<Command, Error> {
         let asked = self.asked?;

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::index_guard::{Guard, Written};
 use super::index_value::Content;
-use super::text_times::Subject;
+use super::text_times::{Asker, Subject};
 use super::{Concord, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
 
@@ -31,7 +31,7 @@ pub(super) struct TableIndexes {
     /// The indexes and prefixes for which a lookup without rows is no mistake.
     covered: RwLock<BTreeSet<(IndexName, String)>>,
     /// The fields that need no further search for times as text.
-    probed: RwLock<BTreeSet<Subject>>,
+    probed: RwLock<Vec<(Subject, Asker)>>,
 }
 
 impl Concord {
@@ -114,16 +114,19 @@ impl Concord {
 }
 
 impl TableIndexes {
-    pub(super) fn is_probed(&self, subject: &Subject) -> bool {
-        self.probed.read().contains(subject)
+    pub(super) fn is_probed(&self, subject: &Subject, asker: &Asker) -> bool {
+        let probed = self.probed.read();
+        probed
+            .iter()
+            .any(|known| known.0 == *subject && known.1 == *asker)
     }
 
-    pub(super) fn note_probed(&self, subject: Subject) {
+    pub(super) fn note_probed(&self, subject: Subject, asker: Asker) {
         let mut probed = self.probed.write();
         if probed.len() >= COVERED_MAX {
             probed.clear();
         }
-        probed.insert(subject);
+        probed.push((subject, asker));
     }
 
     fn check_row(&self, row: &Written<'_>) -> Result<(), Error> {

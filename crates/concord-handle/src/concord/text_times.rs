@@ -13,9 +13,9 @@ use std::any::type_name;
 use bytes::Bytes;
 use concord_core::index::{IndexName, PathStep};
 
-pub(super) use self::filter::{ComparedField, Rows, TIME_CONSTANT, after_check, compared_fields};
+pub(super) use self::filter::{ComparedField, Rows, TIME_CONSTANT, after_check, compared_fields, with_cause};
 pub(crate) use self::lookup::TimeFields;
-use super::Concord;
+use super::{Concord, by_backend};
 use crate::error::{Error, ErrorKind};
 use crate::shape::{Form, RowType};
 
@@ -53,7 +53,7 @@ impl Declared {
 }
 
 /// A field of some rows, as a handle remembers it.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(PartialEq, Eq)]
 pub(super) enum Subject {
     /// The name of an index, the prefix of a table, and the position of the field.
     Index(IndexName, String, usize),
@@ -61,7 +61,32 @@ pub(super) enum Subject {
     Filter(Bytes),
 }
 
-/// Runs a probe, unless an earlier one has settled the subject. The probe returns whether it has done so. Rows without
+/// The caller of a probe. Its result does not hold for others, who may read more records.
+pub(super) enum Asker {
+    #[cfg(feature = "embedded")]
+    Local(concord_node::authorizer::Caller),
+    Remote(concord_remote::Calls),
+}
+
+impl Asker {
+    fn of(concord: &Concord) -> Self {
+        by_backend!(concord, local => Self::Local(local.caller().clone()), remote => Self::Remote(remote.calls.clone()))
+    }
+}
+
+impl PartialEq for Asker {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Remote(one), Self::Remote(other)) => one.is_same_caller(other),
+            #[cfg(feature = "embedded")]
+            (Self::Local(one), Self::Local(other)) => one == other,
+            #[cfg(feature = "embedded")]
+            (Self::Local(_), Self::Remote(_)) | (Self::Remote(_), Self::Local(_)) => false,
+        }
+    }
+}
+
+/// Runs a probe, unless an earlier one of this caller has settled the subject. The probe returns whether it has done so. Rows without
 /// any time prove nothing about later ones.
 async fn probe_once(
     concord: &Concord,
@@ -69,7 +94,7 @@ async fn probe_once(
     probe: impl Future<Output = Result<bool, Error>> + Send,
 ) -> Result<(), Error> {
     let known = &concord.background().table_indexes;
-    if known.is_probed(&subject) {
+    if known.is_probed(&subject, &Asker::of(concord)) {
         return Ok(());
     }
     let is_settled = match probe.await {
@@ -78,7 +103,7 @@ async fn probe_once(
         Err(error) => return Err(error),
     };
     if is_settled {
-        known.note_probed(subject);
+        known.note_probed(subject, Asker::of(concord));
     }
     Ok(())
 }

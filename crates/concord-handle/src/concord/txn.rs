@@ -42,7 +42,6 @@ use serde::Serialize;
 use super::bulk::Item;
 use super::condition::Predicate;
 use super::convert::{IntoValue, ttl_millis};
-use super::text_times::{ComparedField, Rows};
 use super::write::{Stores, Write, WriteKind, key_of, parts, unexpected_reply};
 use super::{Concord, LookupPage, call};
 use crate::error::Error;
@@ -113,8 +112,6 @@ pub struct Transaction {
     failure: Vec<Step>,
     /// The condition without which no step runs, and the error if it is false.
     fence: Option<(When, Box<Error>)>,
-    /// The fields that its own compares compare with a `Time`.
-    fields: Vec<ComparedField>,
 }
 
 impl Transaction {
@@ -125,12 +122,7 @@ impl Transaction {
 
     /// Adds a compare. The transaction succeeds only if all compares are true.
     pub fn when(mut self, condition: impl Into<When>) -> Self {
-        let condition: When = condition.into();
-        if let Ok(keys) = &condition.keys {
-            self.fields
-                .extend(condition.predicate.compared_fields(|| Rows::of_keys(keys)));
-        }
-        self.compares.push(condition.into_compare());
+        self.compares.push(condition.into().into_compare());
         self
     }
 
@@ -203,12 +195,6 @@ impl Stores for Transaction {}
 impl WriteKind for Transaction {
     type Answer = Transacted;
 
-    fn compared_fields(&self) -> Vec<ComparedField> {
-        let steps = self.success.iter().chain(&self.failure);
-        let nested = steps.flat_map(|step| &step.1);
-        self.fields.iter().chain(nested).cloned().collect()
-    }
-
     fn command(self) -> Result<Command, Error> {
         self.into_txn().map(Command::Txn)
     }
@@ -263,18 +249,11 @@ impl When {
 
 /// A step of a transaction.
 #[derive(Clone, Debug)]
-pub struct Step(Result<Operation, Error>, Vec<ComparedField>);
-
-impl Step {
-    const fn of(operation: Result<Operation, Error>) -> Self {
-        Self(operation, Vec::new())
-    }
-}
+pub struct Step(Result<Operation, Error>);
 
 impl From<Transaction> for Step {
     fn from(nested: Transaction) -> Self {
-        let fields = nested.compared_fields();
-        Self(nested.into_txn().map(Operation::Txn), fields)
+        Self(nested.into_txn().map(Operation::Txn))
     }
 }
 
@@ -376,7 +355,7 @@ impl OneKey {
 
     /// Reads the key.
     pub fn get(self) -> Step {
-        Step::of(self.into_keys().map(|keys| Operation::Get { keys, limit: None }))
+        Step(self.into_keys().map(|keys| Operation::Get { keys, limit: None }))
     }
 
     /// Stores a value.
@@ -415,7 +394,7 @@ impl OneKey {
             let lifetime = lifetime?;
             Ok(TouchItem { key, lifetime })
         });
-        Step::of(item.map(Operation::Touch))
+        Step(item.map(Operation::Touch))
     }
 
     fn into_keys(self) -> Result<Keys, Error> {
@@ -445,7 +424,7 @@ impl ManyKeys {
     }
 
     fn read(self, limit: Option<u64>) -> Step {
-        Step::of(self.into_keys().map(|keys| Operation::Get { keys, limit }))
+        Step(self.into_keys().map(|keys| Operation::Get { keys, limit }))
     }
 
     fn into_keys(self) -> Result<Keys, Error> {
@@ -545,7 +524,7 @@ impl PutStep {
 
 impl From<PutStep> for Step {
     fn from(put: PutStep) -> Self {
-        Self::of(put.operation())
+        Self(put.operation())
     }
 }
 
@@ -568,7 +547,7 @@ impl DeleteStep {
 impl From<DeleteStep> for Step {
     fn from(delete: DeleteStep) -> Self {
         let return_previous = delete.return_previous;
-        Self::of(delete.keys.map(|keys| Operation::Delete {
+        Self(delete.keys.map(|keys| Operation::Delete {
             keys,
             return_previous,
         }))

@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::condition::Predicate;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
-use super::text_times::{Rows, after_check};
+use super::text_times::{ComparedField, Rows, after_check};
 use super::watcher::{Source, WatchRequest, Watcher};
 use super::write::key_of;
 use super::{Concord, Page, call};
@@ -34,6 +34,8 @@ pub struct Watch<'a> {
     selector: Result<Selector, Error>,
     kinds: Kinds,
     predicate: Predicate,
+    /// Those of an expression that the caller evaluates: see [`Watch::take_predicate`].
+    taken_fields: Vec<ComparedField>,
     with_previous: bool,
     after: Option<Position>,
     progress: Option<Duration>,
@@ -49,6 +51,7 @@ impl<'a> Watch<'a> {
             selector: Ok(Selector::all()),
             kinds: Kinds::ALL,
             predicate: Predicate::default(),
+            taken_fields: Vec::new(),
             with_previous: false,
             after: None,
             progress: None,
@@ -205,7 +208,7 @@ impl Watch<'_> {
     /// Removes the expression from the watch, and returns it.
     pub(crate) fn take_predicate(&mut self) -> Result<Option<concord_core::Expression>, Error> {
         let predicate = self.check()?.predicate;
-        self.predicate = Predicate::default();
+        self.taken_fields = std::mem::take(&mut self.predicate).compared_fields();
         Ok(predicate)
     }
 
@@ -278,9 +281,8 @@ impl<'a> IntoFuture for Watch<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         call::checked(self.check(), |filter| {
-            let fields = self
-                .predicate
-                .compared_fields(|| Rows::of_selector(&filter.selector));
+            let fields = [self.predicate.compared_fields(), self.taken_fields].concat();
+            let rows = (!fields.is_empty()).then(|| Rows::of_selector(&filter.selector));
             let source = Source::Keys {
                 filter,
                 is_whole: self.is_whole,
@@ -293,7 +295,10 @@ impl<'a> IntoFuture for Watch<'a> {
                 progress: self.progress,
             };
             let watcher = Watcher::open(self.concord, self.plan, request);
-            after_check(self.concord, self.plan, fields, watcher)
+            match rows {
+                Some(rows) => after_check(self.concord, self.plan, fields, rows, watcher),
+                None => watcher,
+            }
         })
     }
 }

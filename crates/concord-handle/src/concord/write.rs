@@ -28,7 +28,7 @@ use super::condition::Only;
 use super::convert::{IntoValue, lifetime, ttl_millis};
 use super::lease::choose_lease;
 use super::operation::Operation;
-use super::text_times::{ComparedField, after_check};
+use super::text_times::{ComparedField, with_cause};
 use super::txn::{Transaction, key};
 use super::write_id::identify;
 use super::{Concord, by_backend};
@@ -206,7 +206,7 @@ pub trait WriteKind: Send {
         None
     }
 
-    /// Returns the fields that its expressions compare with a `Time`.
+    /// Returns the fields that its condition compares with a `Time`.
     #[doc(hidden)]
     fn compared_fields(&self) -> Vec<ComparedField> {
         Vec::new()
@@ -271,13 +271,10 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             request.keeps_lifetime = true;
         }
         let reply = perform(concord, request, packing, timeout);
-        let answer = move |reply: Result<Reply, Error>| K::checked_answer(reply?, lost);
-        if fields.is_empty() {
-            return Operation::waiting(reply.map(answer));
-        }
-        let mut plan = concord.read_plan();
-        plan.timeout = timeout;
-        Operation::waiting(after_check(concord, plan, fields, Operation::waiting(reply)).map(answer))
+        Operation::waiting(reply.map(move |reply| {
+            let reply = reply.map_err(|error| with_cause(error, &fields))?;
+            K::checked_answer(reply, lost)
+        }))
     }
 }
 

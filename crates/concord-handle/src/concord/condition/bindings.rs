@@ -7,7 +7,7 @@ use concord_query::expression::Parameters;
 use serde::Serialize;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
-use crate::concord::text_times::{self, ComparedField, Rows};
+use crate::concord::text_times::{self, ComparedField};
 use crate::error::Error;
 use crate::shape::RowType;
 
@@ -47,12 +47,11 @@ impl Bindings {
         }
     }
 
-    /// Returns the fields that filters compare with a `Time`, and that only the stored rows can decide. Fails for a field
-    /// that the table stores as text.
+    /// Returns the fields that filters compare with a `Time`, for a check of the stored rows. Fails for a field that
+    /// the table stores as text.
     pub(in crate::concord) fn compared_fields<'a>(
         &self,
         filters: impl Iterator<Item = &'a str>,
-        rows: impl FnOnce() -> Rows,
     ) -> Result<Vec<ComparedField>, Error> {
         let (Ok(constants), [_, ..]) = (&self.constants, self.times.as_slice()) else {
             return Ok(Vec::new());
@@ -68,7 +67,7 @@ impl Bindings {
         let filters: Vec<_> = filters
             .filter_map(|filter| parameters.parse(filter).ok())
             .collect();
-        text_times::compared_fields(&filters, self.row.as_ref(), &rows())
+        text_times::compared_fields(&filters, self.row.as_ref())
     }
 
     pub(in crate::concord) fn into_constants(self) -> Result<Vec<(String, String)>, Error> {
@@ -85,14 +84,13 @@ pub(in crate::concord) struct Predicate {
 
 impl Predicate {
     /// See [`Bindings::compared_fields`]. [`Predicate::parse`] returns its error.
-    pub(in crate::concord) fn compared_fields(&self, rows: impl FnOnce() -> Rows) -> Vec<ComparedField> {
+    pub(in crate::concord) fn compared_fields(&self) -> Vec<ComparedField> {
         let filters = self.text.as_deref().into_iter();
-        self.bindings.compared_fields(filters, rows).unwrap_or_default()
+        self.bindings.compared_fields(filters).unwrap_or_default()
     }
 
     pub(in crate::concord) fn parse(self) -> Result<Option<Expression>, Error> {
-        self.bindings
-            .compared_fields(self.text.as_deref().into_iter(), || Rows::Written)?;
+        self.bindings.compared_fields(self.text.as_deref().into_iter())?;
         let mut parameters = Parameters::new();
         for (name, constant) in self.bindings.constants? {
             parameters.bind(&name, &constant)?;

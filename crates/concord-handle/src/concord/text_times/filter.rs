@@ -1,7 +1,8 @@
 //! Checks the fields that an expression compares with a `Time`: in a query, a watch, or the condition of a write.
 //!
-//! The evaluation cannot notice the mistake. An index passes over the text when it answers the comparison, and the meaning
-//! of an expression in a write is frozen. So the handle asks for such text with a query of its own.
+//! The evaluation cannot notice the mistake, because an index passes over the text when it answers the comparison. So before
+//! a read, the handle asks for such text with a query of its own. No read precedes a write: the record in the error of a
+//! false condition shows the text.
 
 use bytes::Bytes;
 use concord_core::expr::{Binary, Expr, Expression, Literal, Scope, Variable};
@@ -9,11 +10,10 @@ use concord_core::ids::Timestamp;
 use concord_core::index::Extractor;
 use concord_core::key::Key;
 use concord_core::options::ReadPlan;
-use concord_core::txn::Keys;
 use concord_query::query::{Output, QueryResult};
 use concord_query::watch::Selector;
 
-use super::{Declared, Subject, cannot_tell, probe_once, refusal};
+use super::{Declared, Subject, probe_once, refusal};
 use crate::concord::ensure_index::path_of;
 use crate::concord::query::Step;
 use crate::concord::{Concord, Operation, call};
@@ -27,43 +27,35 @@ const TIME_BYTES: &[u8] = b"table::Time";
 const PROBE_RECORDS_MAX: u64 = 10_000;
 /// A probe that has read this many records is not repeated, even if none of them had a time.
 const COSTLY_RECORDS_MIN: u64 = 1_000;
+/// The part of a read's timeout that its probes may take.
+const PROBE_PART_OF_TIMEOUT: u32 = 4;
 
-/// A field that an expression compares with a `Time`, and of which no type says what it holds.
+/// A field that a condition compares with a `Time`, and in which stored records may have text.
 #[derive(Clone, Debug)]
 pub struct ComparedField {
     field: Expr,
     /// The conditions without a `Time` that a record must also meet. Text in other records does no harm.
     others: Vec<Expr>,
-    rows: Rows,
+    /// Whether the type of the table has no text there. Only rows from before a change of the type can have some.
+    is_typed: bool,
 }
 
-/// The records on which an expression is evaluated.
-#[derive(Clone, Debug)]
-pub(in crate::concord) enum Rows {
-    /// That of a conditional write. The error of a false condition contains it.
-    Written,
-    One(Key),
-    /// Those that the steps of a query select.
-    Many(Vec<Step>),
-}
+/// The steps of a query that select the records on which an expression is evaluated.
+pub(in crate::concord) struct Rows(Vec<Step>);
 
 impl Rows {
-    pub(in crate::concord) fn of_keys(keys: &Keys) -> Self {
-        match keys {
-            Keys::One(key) => Self::One(key.clone()),
-            Keys::Range(range) => Self::Many(vec![Step::Within(range.clone())]),
-        }
-    }
-
     pub(in crate::concord) fn of_selector(selector: &Selector) -> Self {
         let step = match selector {
-            Selector::Key(key) => return Self::One(key.clone()),
+            Selector::Key(key) => {
+                let key = Bytes::copy_from_slice(key.as_bytes());
+                Step::Range(key.clone(), key)
+            }
             Selector::Prefix(prefix) => Step::Prefix(prefix.clone()),
             Selector::Range(range) => Step::Within(range.clone()),
             Selector::Glob(glob) => Step::Glob(String::from_utf8_lossy(glob.source()).into_owned()),
             Selector::Pattern(pattern) => Step::Pattern(pattern.text().to_owned()),
         };
-        Self::Many(vec![step])
+        Self(vec![step])
     }
 
     pub(in crate::concord) fn of_query(steps: &[Step]) -> Self {
@@ -85,90 +77,101 @@ impl Rows {
             | Step::MaxScanned(_)
             | Step::Bind(..) => false,
         };
-        Self::Many(steps.iter().filter(selects).cloned().collect())
+        Self(steps.iter().filter(selects).cloned().collect())
     }
 }
 
-/// Returns the fields that filters compare with [`TIME_CONSTANT`], without those that the type decides. Fails if the type
-/// stores one as text.
+/// Returns the fields that filters compare with [`TIME_CONSTANT`] for every record. Fails if the type stores one as text.
+///
+/// A comparison within `||` or `?:` is left out, because the expression may treat text in another branch.
 pub(in crate::concord) fn compared_fields(
     filters: &[Expression],
     row: Option<&RowType>,
-    rows: &Rows,
 ) -> Result<Vec<ComparedField>, Error> {
+    let declared = |field: &Expr| Declared::at(row, path_of(field).as_deref());
     let conditions = filters.iter().flat_map(|filter| conjuncts(filter.root()));
     let (with_time, others): (Vec<&Expr>, Vec<&Expr>) = conditions.partition(|part| mentions_time(part));
+    let mut anywhere = with_time.iter().copied().flat_map(all_fields_beside_time);
+    if let Some(field) = anywhere.find(|field| declared(field) == Declared::Text) {
+        return Err(refusal(&name_of(field)));
+    }
     let mut compared: Vec<ComparedField> = Vec::new();
-    for field in with_time.into_iter().flat_map(fields_beside_time) {
-        let declared = Declared::at(row, path_of(field).as_deref());
-        if declared == Declared::Text {
-            return Err(refusal(&name_of(field)));
-        }
-        if declared == Declared::Unknown && compared.iter().all(|known| known.field != *field) {
+    for field in with_time.iter().copied().flat_map(fields_beside_time) {
+        if compared.iter().all(|known| known.field != *field) {
             compared.push(ComparedField {
                 field: field.clone(),
                 others: others.iter().copied().cloned().collect(),
-                rows: rows.clone(),
+                is_typed: declared(field) == Declared::NoText,
             });
         }
     }
     Ok(compared)
 }
 
-/// Runs an operation unless one of these fields has a time as text.
+/// Runs a read unless one of these fields has a time as text. A probe that fails or is slow does not stop the read.
 pub(in crate::concord) fn after_check<'a, T: Send + 'a>(
     concord: &'a Concord,
     plan: ReadPlan,
     fields: Vec<ComparedField>,
-    operation: Operation<'a, Result<T, Error>>,
+    rows: Rows,
+    read: Operation<'a, Result<T, Error>>,
 ) -> Operation<'a, Result<T, Error>> {
-    if fields.is_empty() {
-        return operation;
-    }
     Operation::waiting(async move {
-        for field in &fields {
-            field.check(concord, plan).await?;
+        let probes = async {
+            for field in &fields {
+                field.check(concord, plan, &rows.0).await?;
+            }
+            Ok::<(), Error>(())
+        };
+        match tokio::time::timeout(plan.timeout / PROBE_PART_OF_TIMEOUT, probes).await {
+            Ok(Err(error)) if error.kind() == ErrorKind::InvalidRequest => Err(error),
+            Ok(_) | Err(_) => read.await,
         }
-        operation.await.map_err(|error| {
-            let cause = fields.iter().find_map(|field| field.cause_of(&error));
-            cause.unwrap_or(error)
-        })
     })
 }
 
+/// Returns the refusal if the condition of a write has failed on a time as text, and otherwise the error itself.
+pub(in crate::concord) fn with_cause(error: Error, fields: &[ComparedField]) -> Error {
+    let cause = fields.iter().find_map(|field| field.cause_of(&error));
+    cause.unwrap_or(error)
+}
+
 impl ComparedField {
-    async fn check(&self, concord: &Concord, plan: ReadPlan) -> Result<(), Error> {
-        match &self.rows {
-            Rows::Written => Ok(()),
-            Rows::One(key) => {
-                let key = Bytes::copy_from_slice(key.as_bytes());
-                let keys = [Step::Range(key.clone(), key)];
-                self.check_matches(concord, plan, &keys).await
+    /// Looks for text in any record first, because that answer also holds for queries with other conditions.
+    async fn check(&self, concord: &Concord, plan: ReadPlan, keys: &[Step]) -> Result<(), Error> {
+        let Some(texts) = steps(keys, self.is_time_text()) else {
+            return Ok(());
+        };
+        let Some(matches) = steps(keys, self.is_mistaken()) else {
+            return Ok(());
+        };
+        let any_text = Subject::Filter(call::encoded(&texts));
+        let matching_text = Subject::Filter(call::encoded(&matches));
+        let probe = async {
+            let mut has_text = false;
+            let find_text = async {
+                let found = first(concord, plan, texts).await?;
+                has_text = !found.records.is_empty();
+                Ok(!has_text && self.is_settled(concord, plan, keys, found.scanned).await?)
+            };
+            probe_once(concord, any_text, find_text).await?;
+            if has_text && let Some(record) = first(concord, plan, matches).await?.records.first() {
+                return Err(self.refusal(&record.key));
             }
-            Rows::Many(keys) => {
-                let Some(texts) = steps(keys, self.is_time_text()) else {
-                    return Ok(());
-                };
-                let subject = Subject::Filter(call::encoded(&texts));
-                probe_once(concord, subject, self.probe(concord, plan, keys, texts)).await
-            }
-        }
+            Ok(has_text)
+        };
+        probe_once(concord, matching_text, probe).await
     }
 
-    /// Returns whether the field is settled. That must hold for other conditions too, so they only confirm a refusal.
-    async fn probe(
+    /// Returns whether a probe that has found no text in `scanned` records need not be repeated.
+    async fn is_settled(
         &self,
         concord: &Concord,
         plan: ReadPlan,
         keys: &[Step],
-        texts: Vec<Step>,
+        scanned: u64,
     ) -> Result<bool, Error> {
-        let texts = first(concord, plan, texts).await?;
-        if !texts.records.is_empty() {
-            self.check_matches(concord, plan, keys).await?;
-            return Ok(false);
-        }
-        if texts.scanned >= COSTLY_RECORDS_MIN {
+        if self.is_typed || scanned >= COSTLY_RECORDS_MIN {
             return Ok(true);
         }
         let is_number = self
@@ -181,24 +184,8 @@ impl ComparedField {
         Ok(!first(concord, plan, numbers).await?.records.is_empty())
     }
 
-    /// Fails if a record that meets the other conditions has a time as text.
-    async fn check_matches(&self, concord: &Concord, plan: ReadPlan, keys: &[Step]) -> Result<(), Error> {
-        let Some(matches) = steps(keys, self.is_mistaken()) else {
-            return Ok(());
-        };
-        match first(concord, plan, matches).await {
-            Ok(found) => found
-                .records
-                .first()
-                .map_or(Ok(()), |record| Err(self.refusal(&record.key))),
-            Err(error) if cannot_tell(&error) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Returns the refusal, if the condition of a write has failed on a time as text.
     fn cause_of(&self, error: &Error) -> Option<Error> {
-        if !matches!(self.rows, Rows::Written) || error.kind() != ErrorKind::ConditionFailed {
+        if error.kind() != ErrorKind::ConditionFailed {
             return None;
         }
         let record = error.current_record()?;
@@ -251,12 +238,15 @@ fn conjuncts(filter: &Expr) -> Vec<&Expr> {
     parts.iter().flat_map(conjuncts).collect()
 }
 
+/// Returns the [`fields_beside_time`] of an expression and of all its parts.
+fn all_fields_beside_time(expression: &Expr) -> Vec<&Expr> {
+    let inner = operands(expression).into_iter().flat_map(all_fields_beside_time);
+    inner.chain(fields_beside_time(expression)).collect()
+}
+
 /// Returns the fields that are one operand of an operation, while the other one is a time.
 fn fields_beside_time(expression: &Expr) -> Vec<&Expr> {
-    let mut fields: Vec<&Expr> = operands(expression)
-        .into_iter()
-        .flat_map(fields_beside_time)
-        .collect();
+    let mut fields = Vec::new();
     if let Expr::Binary(_, left, right) = expression {
         for (one, other) in [(left, right), (right, left)] {
             if terms(other).into_iter().any(is_time) {

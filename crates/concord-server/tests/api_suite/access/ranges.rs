@@ -137,3 +137,22 @@ async fn only_a_time_in_text_that_the_token_may_read_fails_a_lookup() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn the_check_of_a_limited_token_does_not_count_for_another_caller() {
+    let cluster = Cluster::start_with_auth(1).await;
+    let db = cluster.node(0);
+    let read = Permissions::of(&[Permission::Read]);
+    db.create_role("open", read).await.unwrap();
+    db.set_acl("open", "job:a*", read).await.unwrap();
+    let token = db.create_token().role("open").await.unwrap();
+    db.put_doc("job:a", &json!({"due": 0})).await.unwrap();
+    db.put_doc("job:b", &json!({"due": "Jan 5, 2027"})).await.unwrap();
+    let now = concord_kv::table::Time::from_micros(1);
+    let limited = db.as_principal(token.secret.expose());
+    for (caller, is_refused) in [(&limited, false), (db, true)] {
+        let query = caller.query().filter("value.due < now").bind("now", now);
+        assert_eq!(query.await.is_err(), is_refused);
+    }
+    cluster.stop().await;
+}
