@@ -392,7 +392,7 @@ fn guards_and_keys_do_not_hold_what_is_not_theirs() {
     let policy = || change(0, &[("k", Some("v"))]);
     assert_eq!(log.run(once("k", policy())), MALFORMED);
     assert!(once("k", policy()).check(u64::MAX).is_err());
-    assert_eq!(log.run(by("p", policy())), edited(1, 1));
+    assert_eq!(log.run(by("p", policy())), edited(2, 1));
 }
 
 /// I24: these rejections are replicated replies.
