@@ -308,7 +308,7 @@ async fn one_command_makes_a_certificate_for_https() {
 
 #[test]
 fn an_authority_of_openssl_signs_with_a_key_in_pkcs_1_or_sec_1() {
-    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../concord-tls/testdata");
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../concord-connect/testdata");
     for kind in ["rsa", "ec"] {
         let dir = tempfile::tempdir().unwrap();
         fs::copy(data.join(format!("{kind}.pem")), dir.path().join("ca.pem")).unwrap();
