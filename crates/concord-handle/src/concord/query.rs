@@ -310,10 +310,17 @@ impl<'a> Query<'a> {
     /// restricts it to the first ones.
     pub fn delete_where(mut self) -> Write<'a, DeleteWhere> {
         let (concord, timeout) = (self.concord, self.plan.timeout);
+        let rows = Rows::of_query(&self.steps);
+        let (asked, fields) = match self.take_steps() {
+            Ok((steps, fields)) => (compile(&steps), fields),
+            Err(error) => (Err(error), Vec::new()),
+        };
         concord
             .draft(DeleteWhere {
                 is_more: self.cursor.is_some() || self.revision.is_some(),
-                asked: self.take_steps().and_then(|(steps, _)| compile(&steps)),
+                asked,
+                fields,
+                rows,
                 limit: self.limit,
             })
             .timeout(timeout)
@@ -463,6 +470,8 @@ impl<'a> IntoFuture for ExplainQuery<'a> {
 #[derive(Debug)]
 pub struct DeleteWhere {
     asked: Result<Asked, Error>,
+    fields: Vec<ComparedField>,
+    rows: Rows,
     limit: Option<usize>,
     /// Whether a cursor or a revision is set, which a delete does not support.
     is_more: bool,
@@ -482,6 +491,14 @@ pub struct DeletedWhere {
 
 impl WriteKind for DeleteWhere {
     type Answer = DeletedWhere;
+
+    fn compared_fields(&self) -> Vec<ComparedField> {
+        self.fields.clone()
+    }
+
+    fn probed_rows(&self) -> Option<Rows> {
+        (!self.fields.is_empty()).then(|| self.rows.clone())
+    }
 
     fn command(self) -> Result<Command, Error> {
         let asked = self.asked?;

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::index_guard::{Guard, Written};
 use super::index_value::Content;
-use super::text_times::{Asker, Subject};
+use super::text_times::{Asker, PROBED_PARTS_MAX, Subject};
 use super::{Concord, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
 
@@ -116,9 +116,12 @@ impl Concord {
 impl TableIndexes {
     pub(super) fn is_probed(&self, subject: &Subject, asker: &Asker) -> bool {
         let probed = self.probed.read();
-        probed
+        let parts = probed
             .iter()
-            .any(|known| known.0 == *subject && known.1 == *asker)
+            .filter(|known| known.0.has_field_of(subject) && known.1 == *asker);
+        (1..)
+            .zip(parts)
+            .any(|(count, known)| known.0 == *subject || count >= PROBED_PARTS_MAX)
     }
 
     pub(super) fn note_probed(&self, subject: Subject, asker: Asker) {

@@ -11,13 +11,20 @@ mod lookup;
 use std::any::type_name;
 
 use bytes::Bytes;
+use concord_core::expr::Literal;
 use concord_core::index::{IndexName, PathStep};
+use concord_core::options::ReadPlan;
 
 pub(super) use self::filter::{ComparedField, Rows, TIME_CONSTANT, after_check, compared_fields, with_cause};
 pub(crate) use self::lookup::TimeFields;
 use super::{Concord, by_backend};
 use crate::error::{Error, ErrorKind};
 use crate::shape::{Form, RowType};
+
+/// The part of a request's timeout that its probes may take.
+const PROBE_PART_OF_TIMEOUT: u32 = 4;
+/// The most parts of one field that are probed. A program can have a part for each of its users, or for each page.
+pub(crate) const PROBED_PARTS_MAX: usize = 16;
 
 /// Returns whether a type is a `Time`, or has one in a tuple, list or option. Serde shows only its number.
 pub(super) fn has_time<V: ?Sized>() -> bool {
@@ -55,10 +62,23 @@ impl Declared {
 /// A field of some rows, as a handle remembers it.
 #[derive(PartialEq, Eq)]
 pub(super) enum Subject {
-    /// The name of an index, the prefix of a table, and the position of the field.
-    Index(IndexName, String, usize),
-    /// The encoded steps of the query that looks for text.
-    Filter(Bytes),
+    /// The name of an index, the prefix of a table, and the values of the fields before this one.
+    Index(IndexName, String, Vec<Literal>),
+    /// The encoded steps of the query that looks for text: all but its ranges of keys, and those ranges.
+    Filter(Bytes, Bytes),
+}
+
+impl Subject {
+    /// Returns whether both are parts of one field: they differ at most in their leading values or their ranges.
+    pub(super) fn has_field_of(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Index(index, prefix, leading), Self::Index(other_index, other_prefix, other_leading)) => {
+                (index, prefix, leading.len()) == (other_index, other_prefix, other_leading.len())
+            }
+            (Self::Filter(steps, _), Self::Filter(other_steps, _)) => steps == other_steps,
+            (Self::Index(..), Self::Filter(..)) | (Self::Filter(..), Self::Index(..)) => false,
+        }
+    }
 }
 
 /// The caller of a probe. Its result does not hold for others, who may read more records.
@@ -83,6 +103,15 @@ impl PartialEq for Asker {
             #[cfg(feature = "embedded")]
             (Self::Local(_), Self::Remote(_)) | (Self::Remote(_), Self::Local(_)) => false,
         }
+    }
+}
+
+/// Runs the probes of one request, and returns their refusal. A probe that fails or is slow does not stop the request,
+/// and the next request repeats it.
+async fn verdict(plan: ReadPlan, probes: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+    match tokio::time::timeout(plan.timeout / PROBE_PART_OF_TIMEOUT, probes).await {
+        Ok(Err(error)) if error.kind() == ErrorKind::InvalidRequest => Err(error),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

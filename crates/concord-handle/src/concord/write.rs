@@ -28,7 +28,7 @@ use super::condition::Only;
 use super::convert::{IntoValue, lifetime, ttl_millis};
 use super::lease::choose_lease;
 use super::operation::Operation;
-use super::text_times::{ComparedField, with_cause};
+use super::text_times::{ComparedField, Rows, after_check, with_cause};
 use super::txn::{Transaction, key};
 use super::write_id::identify;
 use super::{Concord, by_backend};
@@ -172,7 +172,7 @@ pub struct Write<'a, K> {
 /// A kind of write: its command and its answer.
 pub trait WriteKind: Send {
     /// The answer to a successful write.
-    type Answer;
+    type Answer: Send;
 
     /// Returns the command, if all options are valid.
     ///
@@ -210,6 +210,12 @@ pub trait WriteKind: Send {
     #[doc(hidden)]
     fn compared_fields(&self) -> Vec<ComparedField> {
         Vec::new()
+    }
+
+    /// Returns the records in which those fields are checked before the write, if it selects its keys by them.
+    #[doc(hidden)]
+    fn probed_rows(&self) -> Option<Rows> {
+        None
     }
 }
 
@@ -260,6 +266,7 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
         let lost = kind.fence_error();
         let adds_to = kind.adds_to();
         let fields = kind.compared_fields();
+        let probed = kind.probed_rows().map(|rows| (fields.clone(), rows));
         let mut request = kind
             .command()
             .and_then(|command| request(concord, command, idempotency_name, keeps_lifetime));
@@ -271,10 +278,16 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             request.keeps_lifetime = true;
         }
         let reply = perform(concord, request, packing, timeout);
-        Operation::waiting(reply.map(move |reply| {
+        let answer = Operation::waiting(reply.map(move |reply| {
             let reply = reply.map_err(|error| with_cause(error, &fields))?;
             K::checked_answer(reply, lost)
-        }))
+        }));
+        let Some((fields, rows)) = probed else {
+            return answer;
+        };
+        let mut plan = concord.read_plan();
+        plan.timeout = timeout;
+        after_check(concord, plan, fields, rows, answer)
     }
 }
 

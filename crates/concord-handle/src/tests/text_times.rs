@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::link::{open, remote, remote_with, remote_without};
 use crate::Concord;
+use crate::concord::text_times::PROBED_PARTS_MAX;
 use crate::error::Error;
 use crate::table::Time;
 
@@ -136,8 +137,11 @@ async fn reads_and_conditions_refuse_a_time_in_text_without_a_type() {
             "value.due != now",
             "value.due + 1 < now",
             "value.due in [now]",
+            "now - value.due > 60",
+            "!(value.due > now)",
         ] {
             assert_refused(query(filter).await.err());
+            assert_refused(query(filter).delete_where().await.err());
         }
     }
     let revision = db.revision();
@@ -192,5 +196,39 @@ async fn rows_from_before_a_change_of_the_type_are_not_left_out() {
     put(&db, "t:old", json!(TEXT)).await;
     let table = db.table::<Row<Time>>("t:");
     assert_refused(table.query().filter(DUE).bind("now", NOW).await.err());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_leading_value_without_text_proves_nothing_about_another() {
+    let db = open().await;
+    db.ensure_index("due", "($.state, $.due)").await.unwrap();
+    db.put_doc("t:a", &json!({"state": "running", "due": 1}))
+        .await
+        .unwrap();
+    db.put_doc("t:b", &json!({"state": "queued", "due": TEXT}))
+        .await
+        .unwrap();
+    let due = |state| db.lookup("due").within(state).before(NOW);
+    assert_eq!(due("running").await.unwrap().records.len(), 1);
+    assert_refused(due("queued").await.err());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_program_with_many_leading_values_or_ranges_pays_for_few() {
+    let db = open().await;
+    db.ensure_index("due", "($.user, $.due)").await.unwrap();
+    let (other, calls) = counting(&db);
+    for user in 10..10 + PROBED_PARTS_MAX * 2 {
+        let key = format!("t:{user}");
+        db.put_doc(&key, &json!({"user": key, "due": 1})).await.unwrap();
+        calls.store(0, Relaxed);
+        let found = other.lookup("due").within(key.as_str()).before(NOW).await;
+        assert_eq!(found.unwrap().records.len(), 1);
+        let found = other.query().from(&key).filter(DUE).bind("now", NOW).await;
+        assert_eq!(found.unwrap().records.len(), 1);
+    }
+    assert_eq!(calls.load(Relaxed), 2);
     db.shutdown().await.unwrap();
 }

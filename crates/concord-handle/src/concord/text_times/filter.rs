@@ -1,8 +1,8 @@
 //! Checks the fields that an expression compares with a `Time`: in a query, a watch, or the condition of a write.
 //!
 //! The evaluation cannot notice the mistake, because an index passes over the text when it answers the comparison. So before
-//! a read, the handle asks for such text with a query of its own. No read precedes a write: the record in the error of a
-//! false condition shows the text.
+//! a request that selects records, the handle asks for such text with a query of its own. No read precedes the write of one
+//! key: the record in the error of a false condition shows the text.
 
 use bytes::Bytes;
 use concord_core::expr::{Binary, Expr, Expression, Literal, Scope, Variable};
@@ -13,7 +13,7 @@ use concord_core::options::ReadPlan;
 use concord_query::query::{Output, QueryResult};
 use concord_query::watch::Selector;
 
-use super::{Declared, Subject, probe_once, refusal};
+use super::{Declared, Subject, probe_once, refusal, verdict};
 use crate::concord::ensure_index::path_of;
 use crate::concord::query::Step;
 use crate::concord::{Concord, Operation, call};
@@ -27,8 +27,6 @@ const TIME_BYTES: &[u8] = b"table::Time";
 const PROBE_RECORDS_MAX: u64 = 10_000;
 /// A probe that has read this many records is not repeated, even if none of them had a time.
 const COSTLY_RECORDS_MIN: u64 = 1_000;
-/// The part of a read's timeout that its probes may take.
-const PROBE_PART_OF_TIMEOUT: u32 = 4;
 
 /// A field that a condition compares with a `Time`, and in which stored records may have text.
 #[derive(Clone, Debug)]
@@ -41,7 +39,8 @@ pub struct ComparedField {
 }
 
 /// The steps of a query that select the records on which an expression is evaluated.
-pub(in crate::concord) struct Rows(Vec<Step>);
+#[derive(Clone, Debug)]
+pub struct Rows(Vec<Step>);
 
 impl Rows {
     pub(in crate::concord) fn of_selector(selector: &Selector) -> Self {
@@ -96,7 +95,7 @@ pub(in crate::concord) fn compared_fields(
         return Err(refusal(&name_of(field)));
     }
     let mut compared: Vec<ComparedField> = Vec::new();
-    for field in with_time.iter().copied().flat_map(fields_beside_time) {
+    for field in with_time.iter().copied().flat_map(certain_fields_beside_time) {
         if compared.iter().all(|known| known.field != *field) {
             compared.push(ComparedField {
                 field: field.clone(),
@@ -108,26 +107,29 @@ pub(in crate::concord) fn compared_fields(
     Ok(compared)
 }
 
-/// Runs a read unless one of these fields has a time as text. A probe that fails or is slow does not stop the read.
+/// Runs a request unless one of these fields has a time as text.
 pub(in crate::concord) fn after_check<'a, T: Send + 'a>(
     concord: &'a Concord,
     plan: ReadPlan,
     fields: Vec<ComparedField>,
     rows: Rows,
-    read: Operation<'a, Result<T, Error>>,
+    request: Operation<'a, Result<T, Error>>,
 ) -> Operation<'a, Result<T, Error>> {
-    Operation::waiting(async move {
-        let probes = async {
+    // This part is not generic, so that it is compiled once.
+    fn check(
+        concord: &Concord,
+        plan: ReadPlan,
+        fields: Vec<ComparedField>,
+        rows: Rows,
+    ) -> Operation<'_, Result<(), Error>> {
+        Operation::waiting(verdict(plan, async move {
             for field in &fields {
                 field.check(concord, plan, &rows.0).await?;
             }
-            Ok::<(), Error>(())
-        };
-        match tokio::time::timeout(plan.timeout / PROBE_PART_OF_TIMEOUT, probes).await {
-            Ok(Err(error)) if error.kind() == ErrorKind::InvalidRequest => Err(error),
-            Ok(_) | Err(_) => read.await,
-        }
-    })
+            Ok(())
+        }))
+    }
+    check(concord, plan, fields, rows).and_then(|checked| call::checked(checked, |()| request))
 }
 
 /// Returns the refusal if the condition of a write has failed on a time as text, and otherwise the error itself.
@@ -145,8 +147,7 @@ impl ComparedField {
         let Some(matches) = steps(keys, self.is_mistaken()) else {
             return Ok(());
         };
-        let any_text = Subject::Filter(call::encoded(&texts));
-        let matching_text = Subject::Filter(call::encoded(&matches));
+        let (any_text, matching_text) = (subject(&texts), subject(&matches));
         let probe = async {
             let mut has_text = false;
             let find_text = async {
@@ -220,6 +221,12 @@ fn steps(keys: &[Step], condition: Expr) -> Option<Vec<Step>> {
     Some(steps)
 }
 
+fn subject(steps: &[Step]) -> Subject {
+    let is_range = |step: &Step| matches!(step, Step::Range(..) | Step::Within(_));
+    let (ranges, others): (Vec<Step>, Vec<Step>) = steps.iter().cloned().partition(is_range);
+    Subject::Filter(call::encoded(&others), call::encoded(&ranges))
+}
+
 fn first(concord: &Concord, plan: ReadPlan, steps: Vec<Step>) -> Operation<'_, Result<QueryResult, Error>> {
     call::query(concord, plan, steps, Output::Keys, None, None)
 }
@@ -241,6 +248,17 @@ fn conjuncts(filter: &Expr) -> Vec<&Expr> {
 /// Returns the [`fields_beside_time`] of an expression and of all its parts.
 fn all_fields_beside_time(expression: &Expr) -> Vec<&Expr> {
     let inner = operands(expression).into_iter().flat_map(all_fields_beside_time);
+    inner.chain(fields_beside_time(expression)).collect()
+}
+
+/// Returns the [`fields_beside_time`] of an expression and of those parts that are evaluated for every record.
+fn certain_fields_beside_time(expression: &Expr) -> Vec<&Expr> {
+    let (Expr::Unary(..) | Expr::Binary(..)) = expression else {
+        return Vec::new();
+    };
+    let inner = operands(expression)
+        .into_iter()
+        .flat_map(certain_fields_beside_time);
     inner.chain(fields_beside_time(expression)).collect()
 }
 

@@ -15,7 +15,7 @@ use concord_core::options::ReadPlan;
 use concord_core::record::Record;
 use concord_core::view::IndexRequest;
 
-use super::{Declared, Subject, cannot_tell, probe_once, refusal};
+use super::{Declared, Subject, cannot_tell, probe_once, refusal, verdict};
 use crate::concord::ensure_index::{document_of, path_of};
 use crate::concord::index_value::Content;
 use crate::concord::{Concord, call};
@@ -69,22 +69,25 @@ impl TimeFields {
         prefix: &str,
         row: Option<RowType>,
     ) -> Result<(), Error> {
-        for (bit, position) in (0_u32..).zip(0..self.values.len()) {
-            if !self.content.is_time(bit) {
-                continue;
+        let probes = async {
+            for (bit, position) in (0_u32..).zip(0..self.values.len()) {
+                if !self.content.is_time(bit) {
+                    continue;
+                }
+                let probe = Probe {
+                    concord,
+                    plan,
+                    index: &self.index,
+                    leading: self.values.get(..position).unwrap_or_default(),
+                    prefix,
+                    row,
+                };
+                let subject = Subject::Index(self.index.clone(), prefix.to_owned(), probe.leading.to_vec());
+                probe_once(concord, subject, probe.run()).await?;
             }
-            let probe = Probe {
-                concord,
-                plan,
-                index: &self.index,
-                leading: self.values.get(..position).unwrap_or_default(),
-                prefix,
-                row,
-            };
-            let subject = Subject::Index(self.index.clone(), prefix.to_owned(), position);
-            probe_once(concord, subject, probe.run()).await?;
-        }
-        Ok(())
+            Ok(())
+        };
+        verdict(plan, probes).await
     }
 }
 
