@@ -1,4 +1,4 @@
-//! A producer and worker for `system-tests/jobs_test.py`. It uses only the API of release 0.6, so every release builds it.
+//! A producer and worker for `system-tests/jobs_test.py`. The last release builds it too.
 //!
 //! `mixed_worker ENDPOINT NAME COUNT` enqueues COUNT jobs and ensures a schedule, and then works until it is killed.
 

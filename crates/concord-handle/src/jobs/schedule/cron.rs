@@ -10,7 +10,7 @@ use crate::limits::SCHEDULE_TEXT_BYTES_MAX;
 /// The last value of each field but the day of the week, from the month back to the second.
 const LAST_VALUES: [u8; 5] = [12, 31, 23, 59, 59];
 
-/// Returns a new expression as it is stored, in a form that release 0.6 reads too.
+/// Returns a new expression as it is stored. The form must not change, because `ensure` compares it with a stored one.
 pub(super) fn accepted(expression: &str) -> Result<String, String> {
     let mut fields: Vec<String> = expression.split_whitespace().map(str::to_owned).collect();
     let (5 | 6, Some((weekdays, others))) = (fields.len(), fields.split_last_mut()) else {
