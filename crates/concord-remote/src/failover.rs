@@ -23,7 +23,6 @@ use crate::endpoint_order::EndpointOrder;
 use crate::error::ClientError;
 
 /// The longest timeout. A longer one counts as this one, so that its deadline exists.
-#[cfg_attr(not(feature = "http"), expect(unreachable_pub, reason = "`http` exports it"))]
 pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// The longest time without an answer before the client also tries the next node.
 const PATIENCE_MAX: Duration = Duration::from_secs(2);
