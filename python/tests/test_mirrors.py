@@ -16,6 +16,27 @@ import concord_kv
 from concord_kv import aio
 
 GEVENT = "import gevent.monkey\ngevent.monkey.patch_all()"
+# Without its hooks, Python itself hangs in the child if another thread was waiting for the GIL. So the mirror's
+# thread keeps the GIL until it is parked, and stays there until the fork.
+WITHOUT_HOOKS = """
+import ctypes, sys, threading
+sys.setswitchinterval(1000)
+parked, forked = threading.Event(), threading.Event()
+
+def park(*_):
+    sys.setprofile(None)
+    parked.set()
+    forked.wait()
+
+def fork_without_hooks():
+    parked.wait()
+    threading.setprofile(None)
+    if child := ctypes.PyDLL(None).fork():
+        forked.set()
+    return child
+
+threading.setprofile(park)
+"""
 
 
 def following(mirror):
@@ -211,12 +232,12 @@ def test_a_mirror_for_asyncio_outlives_its_loop_and_a_cancellation(db, directory
 
 @pytest.mark.parametrize(
     ("fork", "before"),
-    [("os.fork", ""), ("os.fork", GEVENT), ("ctypes.PyDLL(None).fork", "")],
+    [("os.fork", ""), ("os.fork", GEVENT), ("fork_without_hooks", WITHOUT_HOOKS)],
     ids=["threads", "gevent", "without hooks"],
 )
 def test_a_mirror_continues_in_a_forked_child_and_in_its_parent(db, script, fork, before):
     code = f"""
-        import ctypes, posix
+        import posix
         concord_kv._operations.mirrors._CATCH_UP_SECONDS = {PATIENCE}
         with db.mirror("app/") as mirror:
             if child := {fork}():
