@@ -354,7 +354,7 @@ impl Service {
                 Ok(_) if is_pending => Box::pin(self.identify_root(caller, deadline)).await,
                 Ok(snapshot) => self.authorizer.principal(caller, &snapshot.view),
                 Err(_) if matches!(caller, Caller::Anonymous) => Err(refused),
-                Err(unread) => Err(undecided(&self.error_for(caller, unread.into()))),
+                Err(unread) => Err(self.undecided(self.error_for(caller, unread.into()))),
             }
         } else {
             Err(refused)
@@ -373,8 +373,21 @@ impl Service {
             ));
         }
         let read = self.node.read(FRESH, deadline).await;
-        let snapshot = read.map_err(|unread| undecided(&self.error_for(caller, unread.into())))?;
+        let snapshot = read.map_err(|unread| self.undecided(self.error_for(caller, unread.into())))?;
         self.authorizer.principal(caller, &snapshot.view)
+    }
+
+    /// Returns the error for credentials that this node does not know while it cannot ask the leader. They may be valid.
+    fn undecided(&self, unread: Error) -> Error {
+        let message = if self.node.status().cluster_id.is_none() {
+            "this node belongs to no cluster yet, so it cannot check credentials: its log and `/ready` say why".to_owned()
+        } else {
+            format!(
+                "this node does not know these credentials, and cannot ask the leader: {}",
+                unread.message()
+            )
+        };
+        unread.with_message(message)
     }
 
     /// Returns about how long ago this node last had all writes.
@@ -616,15 +629,6 @@ const FRESH: ReadRequest = ReadRequest {
     consistency: ReadConsistency::Leader,
     min_revision: None,
 };
-
-/// Returns the error for credentials that this node does not know while it cannot ask the leader. They may be valid.
-fn undecided(unread: &Error) -> Error {
-    let message = format!(
-        "this node does not know these credentials, and cannot ask the leader: {}",
-        unread.message()
-    );
-    unread.clone().with_message(message)
-}
 
 /// Whether the policy caused this error, so that a newer policy could permit the request.
 fn is_refusal(error: &Error) -> bool {

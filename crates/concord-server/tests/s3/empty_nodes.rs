@@ -1,5 +1,7 @@
 //! A node without data starts beside the backups in a folder or a bucket, and serves no empty store in their place.
 
+use std::time::Duration;
+
 use concord_core::ids::NodeId;
 use concord_kv::{Concord, Config, PeerConfig, Secret};
 use tempfile::TempDir;
@@ -128,6 +130,22 @@ async fn a_node_alone_begins_empty_beside_data_only_if_it_is_told_to() {
             db.shutdown().await.unwrap();
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_node_does_not_blame_the_token() {
+    let location = Location::Folder(TempDir::new().unwrap());
+    location.fill(Content::Backup).await;
+    let config = location.config_of(Content::Backup, &three_addresses(), 0);
+    let node = Concord::open(config.with_auth()).await.unwrap();
+    let client = node.as_principal("a token of the lost cluster");
+    let error = client
+        .get("k")
+        .timeout(Duration::from_millis(50))
+        .await
+        .unwrap_err();
+    assert!(error.message().contains("belongs to no cluster yet"), "{error}");
+    node.shutdown().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
