@@ -76,12 +76,14 @@ pub(crate) const RATE_CLOCK_LAG_MAX: u64 = 300;
 pub(crate) const WRITE_POSITION_AGE_MAX: Duration = Duration::from_secs(4);
 
 /// The maximum number of items in all lists of one call from a remote handle.
+#[cfg(feature = "embedded")]
 pub(crate) const CALL_ITEMS_MAX: usize = 16_384;
 
 /// The memory for the small calls that one guest of a shared directory has in flight. Further calls wait.
 pub const GUEST_BYTES: usize = 1 << 20;
 
 /// The most guests of one owner. Its memory for requests and its limit of open files can allow fewer.
+#[cfg(feature = "embedded")]
 pub(crate) const GUESTS_MAX: usize = 1_024;
 
 /// How often a node that serves calls checks whether it is cut off from its cluster.
@@ -168,6 +170,7 @@ pub(crate) const MIRROR_TOO_LARGE_PAUSES: u32 = 10;
 pub(crate) const MIRROR_RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long `Concord::from_env` waits for an embedded node to become ready.
+#[cfg(feature = "embedded")]
 pub(crate) const SETUP_READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How much longer the start of a node waits while an instance loads the archive.

@@ -140,7 +140,7 @@ impl TextFile {
     ///
     /// # Errors
     ///
-    /// Those of [`read_bytes`], or [`io::ErrorKind::InvalidData`] with a [`NotText`].
+    /// Those of [`read_bytes_upto`], or [`io::ErrorKind::InvalidData`] with a [`NotText`].
     pub fn read(path: &Path) -> io::Result<Self> {
         let bytes = read_bytes(File::open(path)?)?;
         let utf8 = Zeroizing::new(converted(&bytes).into_owned());

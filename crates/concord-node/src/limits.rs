@@ -89,49 +89,64 @@ pub(crate) const S3_PREFIX_BYTES_MAX: usize = 512;
 
 /// The largest size of the parts of an upload to a bucket. Below 3 GiB of memory, they are smaller. One part is sent while
 /// the next one is created.
+#[cfg(feature = "s3")]
 pub(crate) const S3_PART_BYTES: usize = 16 << 20;
 
 /// The largest number of parts of an object, as S3 defines it.
+#[cfg(feature = "s3")]
 pub(crate) const S3_PARTS_MAX: usize = 10_000;
 
 /// The first read of an object, in bytes. While reads continue in order, each one is twice as large as the last.
+#[cfg(feature = "s3")]
 pub(crate) const S3_READ_BYTES_MIN: u64 = 16 << 10;
 
 /// The largest read of an object, in bytes.
+#[cfg(feature = "s3")]
 pub(crate) const S3_READ_BYTES_MAX: u64 = 4 << 20;
 
 /// How many backups in a bucket are opened at once to read their headers.
+#[cfg(feature = "s3")]
 pub(crate) const S3_OPENED_AT_ONCE: usize = 16;
 
 /// The timeout of a connection to a bucket.
+#[cfg(feature = "s3")]
 pub(crate) const S3_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout of one request to a bucket, which may contain a part of a backup.
+#[cfg(feature = "s3")]
 pub(crate) const S3_REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The timeout of an operation on a bucket with all of its attempts, without the time for the transferred bytes.
-pub const S3_ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+#[cfg(feature = "s3")]
+pub(crate) const S3_ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The additional time for each KiB, enough for a connection of 1 Mbit/s.
+#[cfg(feature = "s3")]
 pub(crate) const S3_KIB_TIMEOUT: Duration = Duration::from_millis(8);
 
 /// The number of retries of a request to a bucket after a temporary error.
+#[cfg(feature = "s3")]
 pub(crate) const S3_RETRIES_MAX: usize = 4;
 
 /// The same for an upload or a download that has begun. Usually [`S3_RETRY_TIME_MAX`] ends them earlier.
+#[cfg(feature = "s3")]
 pub(crate) const S3_RETRIES_BEGUN_MAX: usize = 100;
 
 /// The time after which a request to a bucket is not retried. Shorter than [`S3_ANSWER_TIMEOUT`], whose error does not
 /// name the cause.
-pub const S3_RETRY_TIME_MAX: Duration = Duration::from_secs(25);
+#[cfg(feature = "s3")]
+pub(crate) const S3_RETRY_TIME_MAX: Duration = Duration::from_secs(25);
 
 /// The number of uploads of interrupted backups that are removed at once.
+#[cfg(feature = "s3")]
 pub(crate) const S3_LEFTOVERS_MAX: usize = 100;
 
 /// The age from which an incomplete upload is considered to be abandoned, in milliseconds: a day.
+#[cfg(feature = "s3")]
 pub(crate) const S3_LEFTOVER_AGE_MS: u64 = 86_400_000;
 
 /// The largest response that lists these uploads, in bytes.
+#[cfg(feature = "s3")]
 pub(crate) const S3_LEFTOVERS_BYTES_MAX: usize = 4 << 20;
 
 /// The default limit for open watches on one node.

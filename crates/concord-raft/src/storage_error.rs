@@ -12,9 +12,8 @@ use crate::os::codes::{NO_DESCRIPTOR, UNREADABLE};
 
 /// An error of the data directory, the log or a snapshot.
 ///
-/// An error that concerns a file or directory names it. A retry within the process can help only if
-/// [`StorageError::passes`] is true. Cheap to clone: after a failure, the log returns the first error to every later
-/// caller.
+/// An error that concerns a file or directory names it. A retry within the process can help only if space or file
+/// descriptors ran out. Cheap to clone: after a failure, the log returns the first error to every later caller.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {

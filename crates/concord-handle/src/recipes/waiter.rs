@@ -301,7 +301,7 @@ impl LockRequest {
     ///
     /// # Errors
     ///
-    /// That of [`LockRequest::held_by_another`], and those of [`Lock::acquire`](super::Lock::acquire).
+    /// `condition_failed` with the holder, and those of [`Lock::acquire`](super::Lock::acquire).
     pub async fn take_alone(&self, patience: Duration) -> Result<Waiter, Error> {
         let mut waiter = self.try_alone().await?;
         if waiter.is_none() && !patience.is_zero() {
@@ -422,6 +422,7 @@ impl Waiter {
     }
 
     /// Waits until this client is the first in the queue. It does not enter again after the loss of its key.
+    #[cfg(feature = "embedded")]
     pub(crate) async fn wait_until_first(&self) -> Result<(), Error> {
         self.wait(&|earlier| behind(earlier.last())).await.map(drop)
     }
