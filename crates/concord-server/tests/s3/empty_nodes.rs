@@ -138,12 +138,11 @@ async fn a_waiting_node_does_not_blame_the_token() {
     location.fill(Content::Backup).await;
     let config = location.config_of(Content::Backup, &three_addresses(), 0);
     let node = Concord::open(config.with_auth()).await.unwrap();
-    let client = node.as_principal("a token of the lost cluster");
-    let error = client
-        .get("k")
-        .timeout(Duration::from_millis(50))
-        .await
-        .unwrap_err();
+    let client = node.as_principal("sk_concord_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA");
+    let checked = node
+        .service()
+        .authenticate(client.caller(), Duration::from_millis(50));
+    let error = checked.await.unwrap_err();
     assert!(error.message().contains("belongs to no cluster yet"), "{error}");
     node.shutdown().await.unwrap();
 }
