@@ -12,7 +12,7 @@ concurrency:
   group: release-${{ github.ref }}
 
 env:
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
   IMAGE: ghcr.io/${{ github.repository }}
 
 jobs:

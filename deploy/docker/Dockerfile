@@ -9,7 +9,7 @@
 # With -p 127.0.0.1:2379:2379 -e CONCORD_ETCD_LISTEN=0.0.0.0:2379 it also serves clients of etcd.
 
 # `cargo xtask publish pack-image` replaces this stage with the program of the release archive.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 # Without debug information.

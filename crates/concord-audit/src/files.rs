@@ -53,7 +53,7 @@ pub(super) fn list(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
         let name = entry.file_name();
         let number = name
             .to_str()
-            .and_then(|name| name.strip_prefix("audit-")?.strip_suffix(".jsonl"))
+            .and_then(|name| name.strip_circumfix("audit-", ".jsonl"))
             .filter(|digits| digits.len() >= 10 && digits.bytes().all(|byte| byte.is_ascii_digit()))
             .and_then(|digits| digits.parse().ok())
             .filter(|number| *number <= AUDIT_NUMBER_MAX);

@@ -133,7 +133,7 @@ fn exit(error: &clap::Error) -> ! {
             .split("\n\n")
             .take_while(|part| !is_help(part));
         let words: Vec<&str> = parts.flat_map(str::split_whitespace).collect();
-        print_error(&CliError::Usage(words.join(" ")), true);
+        let _ = print_error(&CliError::Usage(words.join(" ")), true);
         std::process::exit(error.exit_code());
     }
     let shown = without_secrets(&text);

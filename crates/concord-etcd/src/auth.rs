@@ -369,7 +369,7 @@ impl Auth for Service {
         let name = request.into_inner().role;
         // This node must know a role that a client has just added through another one.
         catch_up(&concord).await.map_err(|error| status(&error))?;
-        let stored = Some(role::stored(&self.node, &name)).filter(|_| name != BuiltinRole::None.name());
+        let stored = (name != BuiltinRole::None.name()).then(|| role::stored(&self.node, &name));
         let found = concord.own_role(&stored.unwrap_or_else(|| of_role(&name))).await;
         let found = found.map_err(|error| status_here(&error, &NO_ROLE))?;
         Ok(Response::new(pb::AuthRoleGetResponse {

@@ -33,7 +33,7 @@ pub fn clean(text: &str, origin: Origin) -> &str {
 
 /// Returns the clean items of a list with commas. It may be written like an array of TOML or JSON.
 pub fn items(text: &str) -> impl Iterator<Item = &str> {
-    let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let inner = text.strip_circumfix('[', ']');
     // Brackets without quotes belong to an IPv6 address.
     let inner = inner.filter(|inner| quoted(trim(inner)).is_some());
     let items = inner.unwrap_or(text).split(',');

@@ -255,7 +255,7 @@ impl Shared {
         let now = Instant::now();
         let is_within = self
             .budget
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
             .is_ok();
         let handled = match is_within {
             true => self.exchange.lock().handle(from, bytes, now),

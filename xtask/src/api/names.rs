@@ -96,7 +96,7 @@ impl Names {
         let has_rust = page.text.contains("```rust");
         for (line, code) in markdown::inline_code(page) {
             for word in words(code) {
-                let start = word.as_ptr().addr() - code.as_ptr().addr();
+                let start = code.substr_range(word).map_or(0, |range| range.start);
                 let (before, rest) = code.split_at(start);
                 // Elsewhere, a plain word in lower case is a setting, a command or a field of JSON.
                 let is_alone = has_rust && word == code;

@@ -98,7 +98,7 @@ pub(super) fn planted_bug(tree: &Tree) -> Vec<Finding> {
 
 /// Returns the cells of a table row. `None` for the header and the line below it.
 fn row(text: &str) -> Option<Vec<&str>> {
-    let cells = text.strip_prefix('|')?.strip_suffix('|')?;
+    let cells = text.strip_circumfix('|', '|')?;
     let cells: Vec<&str> = cells.split('|').map(str::trim).collect();
     let is_title = cells
         .last()

@@ -97,7 +97,7 @@ fn renewed(tree: &Tree, document: &Source) -> String {
 }
 
 fn parse(line: &str) -> Option<(&str, &str)> {
-    line.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.split_once(' ')
+    line.strip_circumfix(PREFIX, SUFFIX)?.split_once(' ')
 }
 
 /// FNV-1a: this guards against forgetting, not against malice.
@@ -106,7 +106,7 @@ fn hash(file: &Source) -> String {
     for line in file.lines() {
         let code = line.code().trim();
         if !line.in_test && !code.is_empty() {
-            for byte in code.bytes().chain([b'\n']) {
+            for byte in code.bytes().chain(*b"\n") {
                 hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
             }
         }

@@ -98,7 +98,7 @@ pub(super) fn tests_are_declared(tree: &Tree) -> Vec<Finding> {
         let manifest = &tree.file(&format!("{package}/Cargo.toml"))?.text;
         let named = manifest
             .lines()
-            .filter_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
+            .filter_map(|line| line.strip_circumfix("name = \"", '"'));
         let declares = |program: &str| {
             let root = tree.file(&format!("{package}/tests/{program}.rs"));
             root.is_some_and(|root| program == name || root.text.contains(&format!("mod {name};")))

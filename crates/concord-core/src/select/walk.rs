@@ -43,7 +43,6 @@ pub type Steps<'a> = Box<dyn Iterator<Item = ()> + 'a>;
 impl ReadView {
     /// Returns one item for each candidate of an access in the current state. This costs much less than to
     /// read the records.
-    #[must_use]
     pub fn steps(&self, access: &Access) -> Steps<'_> {
         Box::new(self.cells(access).map(|_| ()))
     }
@@ -51,7 +50,6 @@ impl ReadView {
     /// Like [`ReadView::steps`], but only for the keys that a filter shows. If the filter gives up skipping the
     /// others, the steps never end.
     #[doc(hidden)]
-    #[must_use]
     pub fn steps_shown<'a>(&'a self, access: &Access, filter: Option<&'a dyn KeyFilter>) -> Steps<'a> {
         let Some(filter) = filter else {
             return self.steps(access);

@@ -258,7 +258,9 @@ fn check_base64(text: &str) -> Result<(), serde_json::Error> {
     );
     let place = match BASE64.decode(text) {
         Ok(_) => return Ok(()),
-        Err(DecodeError::InvalidByte(place, _) | DecodeError::InvalidLastSymbol(place, _)) => place,
+        Err(DecodeError::InvalidByte(place, _) | DecodeError::InvalidLastSymbol { offset: place, .. }) => {
+            place
+        }
         // The last group of four characters is not complete.
         Err(DecodeError::InvalidLength(_) | DecodeError::InvalidPadding) => text.len() / 4 * 4,
     };

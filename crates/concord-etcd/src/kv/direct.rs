@@ -44,6 +44,10 @@ impl Direct {
     }
 
     /// Answers a request, or returns it unchanged for the generated service.
+    #[expect(
+        clippy::result_large_err,
+        reason = "a box would cost every other method an allocation"
+    )]
     pub(crate) async fn call<B>(
         self,
         node: &Node,

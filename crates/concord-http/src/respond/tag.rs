@@ -50,7 +50,7 @@ pub(crate) fn etag(mod_revision: Revision, representation: Representation) -> He
 /// bytes the client has seen. This one still names the exact version, and only a proxy has made it weak.
 pub(crate) fn version_of(tag: &str) -> Option<Revision> {
     let strong = tag.strip_prefix("W/").unwrap_or(tag);
-    let opaque = strong.strip_prefix('"')?.strip_suffix('"')?;
+    let opaque = strong.strip_circumfix('"', '"')?;
     let digits = opaque.strip_suffix(RAW).unwrap_or(opaque);
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;

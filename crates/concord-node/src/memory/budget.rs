@@ -412,7 +412,7 @@ impl Reserved {
     fn grow(&mut self, bytes: u64, size: u64) -> Result<(), u64> {
         let held = self.bytes;
         let fits = |used: u64| (used - held).checked_add(bytes).filter(|sum| *sum <= size);
-        let grown = self.budget.used(self.part).fetch_update(SeqCst, SeqCst, fits);
+        let grown = self.budget.used(self.part).try_update(SeqCst, SeqCst, fits);
         let shared = &self.budget.0;
         shared.peak.fetch_max(
             shared

@@ -87,8 +87,8 @@ impl BlockHeader {
             self.raw_bytes,
             self.checksum,
         ];
-        for (to, field) in bytes.chunks_exact_mut(4).zip(fields) {
-            to.copy_from_slice(&field.to_le_bytes());
+        for (to, field) in bytes.as_chunks_mut().0.iter_mut().zip(fields) {
+            *to = field.to_le_bytes();
         }
         bytes
     }

@@ -113,6 +113,10 @@ impl Connection {
     }
 
     /// Returns the head of the response. The error contains the request if no byte of it was sent.
+    #[expect(
+        clippy::result_large_err,
+        reason = "the error returns the request, as hyper's does"
+    )]
     pub(super) async fn send(
         &mut self,
         request: Request<Body>,

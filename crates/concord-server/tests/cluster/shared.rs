@@ -67,7 +67,7 @@ impl Worker {
     /// Reads and writes a number. The key changes every few seconds, which keeps the search for an order short.
     async fn register(&self) {
         let mut pace = pace();
-        for count in 0_i64.. {
+        for count in 0..i64::MAX {
             pace.tick().await;
             let (called, value) = (now(), (i64::from(self.id) * 10_000 + count) * 10_000);
             let (key, kind) = (

@@ -117,6 +117,7 @@ impl<H: Holding> Supervisor<'_, H> {
     }
 
     /// Forwards signals until the job has ended. Returns the exit code of the command. Fails at a loss.
+    #[expect(clippy::result_large_err, reason = "it returns once for each job")]
     async fn follow(&mut self, job: &mut Job, grace: Duration) -> Result<u8, Loss> {
         let mut stage = Stage::Running;
         let outcome = loop {
@@ -150,6 +151,7 @@ impl<H: Holding> Supervisor<'_, H> {
     }
 
     /// Waits for the processes that outlast the command. After a signal, it ends them.
+    #[expect(clippy::result_large_err, reason = "it returns once for each job")]
     async fn follow_rest(&mut self, job: &mut Job, mut stage: Stage, grace: Duration) -> Result<(), Loss> {
         let (mut timer, mut delay) = (pin!(sleep(grace)), pin!(sleep(NOTE_DELAY)));
         let mut is_noted = false;

@@ -82,7 +82,7 @@ impl Port {
             key: path("key-file")?,
             ca: path("trusted-ca-file"),
         };
-        Some(files).filter(|_| !self.secure_urls(flags).is_empty())
+        (!self.secure_urls(flags).is_empty()).then_some(files)
     }
 
     /// Returns the files of the self-signed certificate, if the port uses one. As in etcd, named files have priority.

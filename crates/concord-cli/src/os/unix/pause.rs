@@ -2,7 +2,6 @@
 //!
 //! Ctrl-Z reaches only the foreground process group, which `timeout` and `su` leave. SIGSTOP reaches only the holder.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,9 +15,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const CONTINUE_ROUNDS: u8 = 2;
 
 /// Stops and continues all descendants with the holder.
-pub(super) async fn follow(holder: Pid, job: Option<Descendants>) -> Infallible {
+pub(super) async fn follow(holder: Pid, job: Option<Descendants>) -> ! {
     let Some(job) = job else {
-        return std::future::pending().await;
+        std::future::pending::<!>().await
     };
     let (mut was_stopped, mut rounds_left) = (false, 0);
     loop {

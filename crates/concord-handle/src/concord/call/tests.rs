@@ -50,15 +50,12 @@ impl Link for Server {
 
 /// Returns the first word of each line of bytes, with the line and its bytes.
 fn lines() -> impl Iterator<Item = (&'static str, &'static str, Vec<Bytes>)> {
-    let byte = |digits| u8::from_str_radix(str::from_utf8(digits).unwrap(), 16).unwrap();
     RELEASED
         .lines()
         .filter(|line| !line.starts_with(['#', ' ']))
         .map(move |line| {
             let (kind, rest) = line.split_once(' ').unwrap();
-            let parts = rest
-                .split(' ')
-                .map(|hex| hex.as_bytes().chunks_exact(2).map(byte).collect());
+            let parts = rest.split(' ').map(|hex| const_hex::decode(hex).unwrap());
             (kind, line, parts.collect())
         })
 }

@@ -47,8 +47,7 @@ async fn what_release_0_6_has_stored_is_found_by_id_and_runs() {
         .0
         .step_wall_clock(stored_at);
     for (key, hex) in STORED.lines().filter_map(|line| line.split_once(' ')) {
-        let byte = |digits| u8::from_str_radix(str::from_utf8(digits).unwrap(), 16).unwrap();
-        let bytes: Vec<u8> = hex.as_bytes().chunks_exact(2).map(byte).collect();
+        let bytes = const_hex::decode(hex).unwrap();
         db.put(key, Value::new(ValueFormat::Document, bytes).unwrap())
             .await
             .unwrap();

@@ -293,9 +293,15 @@ macro_rules! options {
 }
 
 impl<K, T> TxLookup<'_, K, T> {
-    options!(equal(value: impl Into<IndexValue>), from(value: impl Into<IndexValue>),
-        after(value: impl Into<IndexValue>), upto(value: impl Into<IndexValue>),
-        before(value: impl Into<IndexValue>), within(leading: impl Serialize), descending());
+    options!(
+        equal(value: impl Into<IndexValue>),
+        from(value: impl Into<IndexValue>),
+        after(value: impl Into<IndexValue>),
+        upto(value: impl Into<IndexValue>),
+        before(value: impl Into<IndexValue>),
+        within(leading: impl Serialize),
+        descending()
+    );
 
     /// Returns at most this many rows. Changes beyond them are no conflict.
     pub fn limit(mut self, limit: usize) -> Self {

@@ -334,7 +334,7 @@ async fn writers_of_the_same_handle_do_not_starve_a_transaction() {
     let writers = ["put", "insert", "update"].map(|kind| {
         let (db, numbers) = (db.clone(), numbers.clone());
         tokio::spawn(async move {
-            for id in 100.. {
+            for id in 100..u64::MAX {
                 match kind {
                     "put" => drop(numbers.put(2, &1).await.unwrap()),
                     "insert" => db

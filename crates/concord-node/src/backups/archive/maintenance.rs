@@ -210,8 +210,8 @@ impl Run {
             .is_none()
             .then(|| self.tidy(archive, &catalog, &series, known));
         // Either way, the state is freed here.
-        let witness = Some(state.chunks)
-            .filter(|_| is_due)
+        let witness = is_due
+            .then_some(state.chunks)
             .map(|chunks| chunks.witness(self.mark));
         let tidied = first.unwrap_or_else(|| self.tidy(archive, &catalog, &series, known));
         if let Some(witness) = witness.transpose()? {

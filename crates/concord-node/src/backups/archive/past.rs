@@ -105,7 +105,7 @@ impl Past {
                 source.catalog.start_for(Point::Revision(revision))?;
             }
             let state = source.state(source.catalog.start_for(Point::Time(at))?.1, Point::Time(at))?;
-            *source.past.0.index.replayed_time.lock() = Some((at, state.revision())).filter(|_| at < now);
+            *source.past.0.index.replayed_time.lock() = (at < now).then_some((at, state.revision()));
             Ok(state)
         };
         let is_useful = |view: &ReadView| *self.0.index.replayed_time.lock() == Some((at, view.revision()));

@@ -250,7 +250,7 @@ impl Seat {
         let grown = self
             .part
             .used
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, fits);
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, fits);
         if let Ok(before) = grown {
             self.part
                 .peak

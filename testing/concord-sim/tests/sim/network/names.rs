@@ -16,7 +16,7 @@ pub(crate) fn address_of(node: usize) -> String {
 }
 
 pub(super) fn node_at(address: &str) -> Option<usize> {
-    address.strip_prefix("node-")?.strip_suffix(":1")?.parse().ok()
+    address.strip_circumfix("node-", ":1")?.parse().ok()
 }
 
 /// How a name server answers for [`ALL_NODES`].

@@ -133,7 +133,7 @@ impl Site<'_> {
         (self.configure)(&mut config);
         let (history, began) = (Arc::clone(&self.history), self.world.now_ms);
         let work = async move |db: Concord| {
-            for count in 0.. {
+            for count in 0..u32::MAX {
                 let key = (count % 2 == 0).then(|| format!("{number}-{began}-{count}"));
                 request(&db, key, SECOND, &history).await;
                 tokio::time::sleep(REQUEST_EVERY).await;

@@ -27,6 +27,11 @@ impl LineEnds {
         Self(text.match_indices('\n').map(|(offset, _)| offset).collect())
     }
 
+    /// Returns the line in which a part of the text begins.
+    fn line_of(&self, text: &str, part: &str) -> usize {
+        self.line(text.substr_range(part).map_or(0, |range| range.start))
+    }
+
     fn line(&self, offset: usize) -> usize {
         1 + self.0.partition_point(|end| *end < offset)
     }
@@ -40,8 +45,7 @@ pub(super) fn of_object(text: &str) -> Result<Vec<Found>, String> {
     // A list that doubles would need its memory three times.
     let mut records = Vec::with_capacity(fields.len());
     let mut record = |(key, value): (String, &RawValue)| {
-        // The value is a part of the text.
-        let line = ends.line(value.get().as_ptr().addr() - text.as_ptr().addr());
+        let line = ends.line_of(text, value.get());
         match lines_by_name.insert(key.clone(), line) {
             Some(first) => Err(format!(
                 "line {line}: `{key:.80}` is also set in line {first}: remove one"
@@ -139,7 +143,7 @@ impl Walk {
         let mut lines_by_name = BTreeMap::new();
         for (name, value) in fields.0 {
             let value = value.get();
-            let line = self.ends.line(value.as_ptr().addr() - text.as_ptr().addr());
+            let line = self.ends.line_of(text, value);
             let key = self.settings.key(line, prefix, &name)?;
             // Two objects with one name may have no key in common, but other programs read only one of them.
             if let Some(first) = lines_by_name.insert(name, line) {

@@ -86,7 +86,7 @@ fn quoted(text: &str) -> impl Iterator<Item = u8> {
     let doubled = text
         .bytes()
         .flat_map(|byte| std::iter::repeat_n(byte, 1 + usize::from(byte == b'"')));
-    [b'"'].into_iter().chain(doubled).chain([b'"'])
+    b"\"".iter().copied().chain(doubled).chain(*b"\"")
 }
 
 /// Returns the character that a backslash and this one stand for.

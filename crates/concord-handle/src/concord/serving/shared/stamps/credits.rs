@@ -36,9 +36,7 @@ impl Credits {
 
     /// Returns whether a read that was no hit asks for a stamp.
     pub(super) fn spend(&self) -> bool {
-        let spent = self
-            .left
-            .fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        let spent = self.left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         if spent.is_ok() {
             return true;
         }
