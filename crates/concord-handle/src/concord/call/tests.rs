@@ -55,7 +55,7 @@ fn lines() -> impl Iterator<Item = (&'static str, &'static str, Vec<Bytes>)> {
         .filter(|line| !line.starts_with(['#', ' ']))
         .map(move |line| {
             let (kind, rest) = line.split_once(' ').unwrap();
-            let parts = rest.split(' ').map(|hex| const_hex::decode(hex).unwrap());
+            let parts = rest.split(' ').map(|hex| const_hex::decode(hex).unwrap().into());
             (kind, line, parts.collect())
         })
 }
