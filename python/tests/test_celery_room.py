@@ -171,7 +171,7 @@ def test_a_successor_goes_first_if_the_token_may_not_read_the_size(shop, relay, 
 
 
 @pytest.mark.parametrize("cause", ["parent", "eta"])
-def test_chains_with_one_due_time_do_not_fill_the_store(shop, db, short_wait, cause):
+def test_chains_with_one_due_time_do_not_fill_the_store(shop, db, cause):
     set_limit(db, 4 * LIMIT)
     shop = shop()
     eta = {"eta": datetime.now(timezone.utc)} if cause == "eta" else {}
@@ -179,12 +179,12 @@ def test_chains_with_one_due_time_do_not_fill_the_store(shop, db, short_wait, ca
     chains = [shop.s("grow", 100_000).set(**eta) | shop.s("grow", 4).set(task_id=end) for end in ends]
     for signature in chains if cause == "eta" else [shop.s("grow", 4) | group(chains)]:
         signature.delay()
-    shop.worker("--loglevel", "warning", app=short_wait, pool="prefork", concurrency=2)
+    shop.worker("--loglevel", "warning", pool="prefork", concurrency=2)
     assert [len(get(shop.app.AsyncResult(end))) for end in ends] == [4] * 60
 
 
 @pytest.mark.parametrize("queue_count", [1, 6])
-def test_waiting_links_leave_room_for_the_groups_of_prefetched_tasks(shop, db, short_wait, queue_count):
+def test_waiting_links_leave_room_for_the_groups_of_prefetched_tasks(shop, db, queue_count):
     set_limit(db, 4 * LIMIT)
     shop = shop()
     queues = [f"queue{number}" for number in range(queue_count)]
@@ -193,12 +193,12 @@ def test_waiting_links_leave_room_for_the_groups_of_prefetched_tasks(shop, db, s
         queue = queues[parent % queue_count]
         members = group(shop.s("grow", 4).set(task_id=id, queue=queue) for id in ids)
         (shop.s("grow", 8000).set(queue=queue) | members).delay()
-    shop.worker("--loglevel", "warning", "--queues", ",".join(queues), app=short_wait, pool="prefork", concurrency=2)
+    shop.worker("--loglevel", "warning", "--queues", ",".join(queues), pool="prefork", concurrency=2)
     wait_for(lambda: {id for ids in ends for id in ids} <= dict(shop.runs()).keys())
 
 
 @pytest.mark.parametrize("shape", ["chain", "long_chain", "group", "chord", "chord_in_chain"])
-def test_small_links_do_not_hold_many_chords_open(shop, db, short_wait, shape):
+def test_small_links_do_not_hold_many_chords_open(shop, db, shape):
     set_limit(db, 4 * LIMIT)
     shop = shop()
 
@@ -215,7 +215,7 @@ def test_small_links_do_not_hold_many_chords_open(shop, db, short_wait, shape):
     for number in range(40):
         members = [shop.s("grow", 150_000).set(ignore_result=True), slow_member()]
         chord(members, shop.s("grow", 4).set(task_id=f"body{number}")).delay()
-    shop.worker("--loglevel", "warning", app=short_wait, pool="prefork", concurrency=2)
+    shop.worker("--loglevel", "warning", pool="prefork", concurrency=2)
     sizes = []
 
     def have_all_bodies_run():
