@@ -55,7 +55,10 @@ fn lines() -> impl Iterator<Item = (&'static str, &'static str, Vec<Bytes>)> {
         .filter(|line| !line.starts_with(['#', ' ']))
         .map(move |line| {
             let (kind, rest) = line.split_once(' ').unwrap();
-            let parts = rest.split(' ').map(|hex| const_hex::decode(hex).unwrap().into());
+            // A hyphen stands for no bytes.
+            let parts = rest
+                .split(' ')
+                .map(|hex| const_hex::decode(hex.trim_matches('-')).unwrap().into());
             (kind, line, parts.collect())
         })
 }
