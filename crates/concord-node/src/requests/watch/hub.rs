@@ -333,6 +333,10 @@ impl Shared {
             });
         }
         self.routed.store(routed.get(), Ordering::Release);
+        if routed < latest {
+            // The next turn follows at once, so a watch that opens or ends could otherwise wait for the whole backlog.
+            parking_lot::MutexGuard::unlock_fair(registry);
+        }
         Some(routed < latest)
     }
 }
