@@ -279,7 +279,9 @@ fn syntax_error(error: &ScanError) -> String {
         info if info.ends_with("unknown anchor") => {
             "this alias has no anchor before it, and a value that starts with `*` needs quotes"
         }
-        "invalid indentation" | "invalid indentation in flow construct" => {
+        "invalid indentation"
+        | "invalid indentation in flow construct"
+        | "invalid indentation in quoted scalar" => {
             "invalid indentation: indent each line of a value further than its name, also a closing bracket"
         }
         info => info,
