@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use concord_kv::Config;
-use concord_kv::config::{ConfigError, RootToken, SettingSource};
+use concord_kv::config::{ConfigError, RootToken, S3Config, SettingSource};
 use concord_kv::interface::load::{self, Layers, Raw, Sources, Values};
 use concord_kv::interface::{certificate_warnings, check_root_token};
 
@@ -107,6 +107,16 @@ impl Loader {
             Some(error) => Err(error),
             None => finish(&layers, skips_certificates, is_etcd),
         }
+    }
+
+    /// Loads and validates only the settings of the bucket.
+    pub(crate) fn bucket(self) -> Result<Option<S3Config>, ConfigError> {
+        let (layers, errors) = self.layers();
+        if let Some(error) = errors.into_iter().next() {
+            return Err(error);
+        }
+        let bucket = layers.build_bucket();
+        bucket.map_err(|error| error.placed(|key| layers.sources().of_value(key)))
     }
 
     /// Loads and validates the configuration, and continues after an error.

@@ -53,21 +53,11 @@ pub(crate) fn environment() -> impl Iterator<Item = (String, String)> {
 
 /// Returns how to access a bucket, according to the settings of a node in the file `config` and in the environment.
 pub(crate) fn bucket(url: &str, config: Option<&Path>) -> Result<Option<S3Config>, CliError> {
-    let load = |skipped: &[&str]| {
-        let mut flags = Overrides::new();
-        flags.set("FILE", "backup.s3.url", Some(url));
-        let is_needed = |name: &str| !skipped.iter().any(|section| name.starts_with(section));
-        let variables: Vec<_> = environment().filter(|(name, _)| is_needed(name)).collect();
-        let mut loader = Loader::new().environment(variables).overrides(flags);
-        if let Some(path) = config {
-            loader = loader.file(path);
-        }
-        loader.load()
-    };
-    // The variables may be only those that all instances share, which lack an address.
-    let loaded = match load(&[]) {
-        Err(_) if config.is_none() => load(&["CONCORD_PEERS_", "CONCORD_CLUSTER_"]),
-        loaded => loaded,
-    };
-    Ok(loaded?.values.node.backup.s3.clone())
+    let mut flags = Overrides::new();
+    flags.set("FILE", "backup.s3.url", Some(url));
+    let mut loader = Loader::new().environment(environment()).overrides(flags);
+    if let Some(path) = config {
+        loader = loader.file(path);
+    }
+    Ok(loader.bucket()?)
 }

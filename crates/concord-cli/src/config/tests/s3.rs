@@ -157,3 +157,28 @@ fn keys_come_from_settings_or_else_from_the_variables_of_amazon() {
         assert!(said.contains(told), "{line}: {said}");
     }
 }
+
+#[test]
+fn a_bucket_is_read_with_settings_that_start_no_node() {
+    let variables = [
+        ("CONCORD_BACKUP_S3_URL", "s3://b/p"),
+        ("CONCORD_BACKUP_S3_REGION", "here-1"),
+        ("AWS_ACCESS_KEY_ID", "id"),
+        ("AWS_SECRET_ACCESS_KEY", "hidden-key"),
+    ];
+    let loader = |name: &str, value: &str| {
+        let all = variables.into_iter().chain([(name, value)]);
+        Loader::new().environment(all.map(|(name, value)| (name.to_owned(), value.to_owned())))
+    };
+    for (name, value) in [
+        ("CONCORD_HTTP_LISTEN", "0.0.0.0:4000"),
+        ("CONCORD_AUTH_ROOT_TOKEN_FILE", "absent"),
+        ("CONCORD_PEERS_SEEDS", "node:4100"),
+    ] {
+        assert!(loader(name, value).load().is_err(), "{name}");
+        assert_eq!(loader(name, value).bucket().unwrap().unwrap().region, "here-1");
+    }
+    let invalid = loader("CONCORD_BACKUP_S3_ENDPOINT", "h:1").bucket();
+    let told = invalid.unwrap_err().to_string();
+    assert!(told.contains("CONCORD_BACKUP_S3_ENDPOINT"), "{told}");
+}

@@ -8,8 +8,9 @@ use concord_input::value::{Origin, clean, distance};
 use super::environment::{self, Variable, variable_of};
 use super::raw::Raw;
 use super::values::Values;
-use super::{log_filter, named_files, peers, sections, table, written};
-use crate::configuration::config::{ConfigError, Secret, SettingSource};
+use super::{log_filter, named_files, peers, s3, sections, table, written};
+use crate::configuration::config::{Config, ConfigError, S3Config, Secret, SettingSource};
+use crate::configuration::settings;
 
 /// The source of each setting that was set.
 #[derive(Clone, Debug, Default)]
@@ -134,17 +135,37 @@ impl Layers {
     /// The first setting that is missing, contradicts another one or has no effect, without its source.
     pub fn build(&self) -> Result<Values, ConfigError> {
         let mut values = sections::create(self)?;
-        for setting in table::all() {
-            if let Some(raw) = self.values.get(setting.key) {
-                (setting.store)(&mut values, raw);
-            }
-        }
+        self.store("", &mut values);
         if let (Some(etcd), Some(clients)) = (&mut values.etcd, &values.clients) {
             etcd.http = clients.clone();
         }
         values.node.note_named_sizes(|key| self.has(key));
         values.node.is_declared = self.sources.declare();
         Ok(values)
+    }
+
+    /// Builds and validates only the settings of the bucket. A command that reads backups starts no node, so no rule for
+    /// a start may stop it. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// The first of these settings that is missing or invalid, without its source.
+    pub fn build_bucket(&self) -> Result<Option<S3Config>, ConfigError> {
+        let mut values = Values::new(Config::dev());
+        values.node.backup.s3 = s3::create(self)?;
+        self.store("backup.s3.", &mut values);
+        let bucket = values.node.backup.s3.take();
+        bucket.as_ref().map(settings::s3::check).transpose()?;
+        Ok(bucket)
+    }
+
+    /// Writes the settings with this prefix into their fields.
+    fn store(&self, prefix: &str, values: &mut Values) {
+        for setting in table::all().filter(|setting| setting.key.starts_with(prefix)) {
+            if let Some(raw) = self.values.get(setting.key) {
+                (setting.store)(values, raw);
+            }
+        }
     }
 
     /// Returns an error for each file that a setting names and that cannot be read. Blocks.
