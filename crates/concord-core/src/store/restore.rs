@@ -164,6 +164,8 @@ impl Store {
 
     fn commit_restore(&mut self) -> Result<Reply, Rejection> {
         let now = self.state.now;
+        // The deletion of a namespace's keys belongs to the policy. If it outlived the restore, it would delete restored keys.
+        let is_emptying = self.state.version.version >= MachineVersion::ELEVENTH && self.is_emptying_namespaces();
         let (Some(staged), Some(Staging::Whole(whole))) = (self.state.staged_mut(), &mut self.staging) else {
             return Err(BAD_PIECE);
         };
@@ -180,7 +182,7 @@ impl Store {
         staged.state = whole.state.clone();
         staged.touched_at = now;
         // I23: the staged data becomes visible completely or not at all.
-        if !is_ready {
+        if !is_ready || (staged.keeps_policy && is_emptying) {
             return Ok(self.restoring());
         }
         let (restore, keeps_policy) = (staged.restore, staged.keeps_policy);
