@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use concord_auth::Policy;
 use concord_core::Revision;
-use concord_kv::ErrorKind;
+use concord_kv::{Config, ErrorKind};
 use concord_kv::access::{Permission, Permissions};
 use concord_kv::backup::RestoreOptions;
 use concord_kv::backup::RestoredPolicy;
@@ -12,6 +13,7 @@ use concord_server::Concord;
 use tempfile::TempDir;
 
 use super::bounds::{open, put, tenant};
+use crate::api_suite::patience::eventually;
 
 const REPLACE: RestoreOptions = RestoreOptions {
     policy: RestoredPolicy::Backup,
@@ -175,4 +177,34 @@ async fn a_plan_names_the_tokens_whose_rights_change() {
     assert_eq!(plan.access.tokens.gained_rights, ["demoted", "narrowed"]);
     assert_eq!(plan.access.tokens.lost_rights, ["promoted"]);
     db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_open_cluster_serves_a_protected_backup_only_by_choice() {
+    let source_dir = TempDir::new().unwrap();
+    let source = Concord::open(Config::at(source_dir.path()).with_auth()).await.unwrap();
+    source.put("secret", "v").await.unwrap();
+    let is_protected = async || Policy::of(&source.service().node().published().view).is_protected().then_some(());
+    eventually("the cluster records its mode", is_protected).await;
+    let file = backup(&source_dir, &source).await;
+    source.shutdown().await.unwrap();
+
+    let unstated = RestoreOptions {
+        other_cluster: true,
+        ..RestoreOptions::default()
+    };
+    let (_dir, db) = open().await;
+    put(&db, "used", "v").await;
+    let refused = db.backups().restore_file(&file, unstated).await.unwrap_err();
+    assert!(refused.message().contains("the backup requires tokens"), "{refused}");
+    assert!(db.get("secret").await.unwrap().data.is_none());
+    db.backups().restore_file(&file, KEEP).await.unwrap();
+    assert!(db.get("secret").await.unwrap().data.is_some());
+    db.shutdown().await.unwrap();
+
+    let off_dir = TempDir::new().unwrap();
+    let off = Concord::open(Config::at(off_dir.path()).without_auth()).await.unwrap();
+    put(&off, "used", "v").await;
+    off.backups().restore_file(&file, unstated).await.unwrap();
+    off.shutdown().await.unwrap();
 }

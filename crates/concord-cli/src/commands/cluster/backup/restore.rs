@@ -142,7 +142,7 @@ fn with_place(error: CliError, args: &RestoreArgs) -> CliError {
 fn with_option(mut error: CliError) -> CliError {
     let option = match reason_of(&error) {
         Some("other_cluster") => " (--other-cluster)",
-        Some("other_tenants") => " (--restore-policy, --keep-policy)",
+        Some("other_tenants" | "protected_backup") => " (--restore-policy, --keep-policy)",
         Some("no_tokens" | "leased_keys") => " (--keep-policy)",
         _ => "",
     };

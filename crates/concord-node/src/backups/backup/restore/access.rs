@@ -21,6 +21,7 @@ use crate::error::{Error, ErrorKind};
 use crate::lifecycle::client_writes::has_content;
 use crate::lifecycle::local::LocalNode;
 use crate::memory::budget::{Budget, Reserved, if_large};
+use crate::requests::authorizer::Caller;
 use crate::requests::compression::blocking;
 
 /// The largest policy that is read apart from its backup. It is about that of 100,000 tenants with a token each.
@@ -95,8 +96,8 @@ fn is_used(view: &ReadView) -> bool {
 ///
 /// # Errors
 ///
-/// `invalid_request` if the restore would lock out all clients, or give a tenant the keys of another; `unsupported` if it
-/// would end the need for tokens.
+/// `invalid_request` if the restore would lock out all clients, open protected data, or give a tenant the keys of another;
+/// `unsupported` if it would end the need for tokens.
 pub(super) async fn judge(
     node: &LocalNode,
     (current, backup): (ReadView, ReadView),
@@ -104,6 +105,12 @@ pub(super) async fn judge(
     keeps_policy: bool,
 ) -> Result<(AccessChanges, KeptPasts), Error> {
     let service = node.service();
+    let is_open = |view| service.would_permit(&Caller::Anonymous, AdminAction::Restore, view);
+    if keeps_policy && choice == RestoredPolicy::Unstated && is_open(&current) && !is_open(&backup) {
+        let message = "the backup requires tokens, but this cluster would serve its data without any: choose to restore \
+                       the policy of the backup, or to keep the policy";
+        return Err(Error::invalid_request(message).with("reason", "protected_backup".to_owned()));
+    }
     let after = if keeps_policy { &current } else { &backup };
     let mut changes = AccessChanges {
         keeps_policy,
