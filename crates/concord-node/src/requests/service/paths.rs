@@ -12,7 +12,7 @@ use crate::error::{Error, ErrorKind};
 use crate::requests::authorizer::Caller;
 
 const HIDDEN: &str =
-    "this node cannot use one of its files or its archive: `concord health` and its log have the cause";
+    "the cause names a file, a backup or the archive of this node, so only an administrator can see it: read the log of the node";
 
 impl Service {
     /// Returns an error about the state of this node or of its archive, as this caller may see it.
