@@ -124,8 +124,8 @@ pub(crate) struct RestoreArgs {
     /// FILE is the name of a backup in the directory or bucket of the node. The node uses its own keys.
     #[arg(long, conflicts_with = "encryption_key_file")]
     pub(crate) on_node: bool,
-    /// Keep the current tokens, roles, tenants and quotas. This is the default, except in an unused cluster, or if a tenant
-    /// would get the keys of another.
+    /// Keep the current tokens, roles, tenants and quotas. This is the default, except in an unused cluster, if a tenant
+    /// would get the keys of another, or if only the backup requires tokens.
     #[arg(long)]
     pub(crate) keep_policy: bool,
     /// Replace the tokens, roles, tenants and quotas by those of the backup. Tokens that were revoked since become valid.

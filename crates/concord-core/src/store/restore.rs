@@ -165,7 +165,8 @@ impl Store {
     fn commit_restore(&mut self) -> Result<Reply, Rejection> {
         let now = self.state.now;
         // The deletion of a namespace's keys belongs to the policy. If it outlived the restore, it would delete restored keys.
-        let is_emptying = self.state.version.version >= MachineVersion::ELEVENTH && self.is_emptying_namespaces();
+        let is_emptying =
+            self.state.version.version >= MachineVersion::ELEVENTH && self.is_emptying_namespaces();
         let (Some(staged), Some(Staging::Whole(whole))) = (self.state.staged_mut(), &mut self.staging) else {
             return Err(BAD_PIECE);
         };

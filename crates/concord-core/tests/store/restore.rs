@@ -534,12 +534,16 @@ fn the_latest_restores_are_in_the_snapshot_from_machine_version_5_on() {
 
 #[test]
 fn the_deletion_of_a_namespace_ends_before_a_restore_that_keeps_the_policy() {
-    for (version, left) in [(MachineVersion::TENTH, None), (MachineVersion::ELEVENTH, Some("saved"))] {
+    for (version, left) in [
+        (MachineVersion::TENTH, None),
+        (MachineVersion::ELEVENTH, Some("saved")),
+    ] {
         let mut log = Log::new();
         log.bytes(vec![ClusterVersion::known(version).unwrap().raise()]);
         log.put("acme:a", "saved");
         let backup = pieces(&snapshot(&log.view()), RESTORE_PIECE_BYTES_MAX);
-        let flood = (0..5 * limits::NAMESPACE_KEYS_EMPTIED_PER_BATCH).map(|n| put_command(&format!("acme:{n}"), "v"));
+        let flood =
+            (0..5 * limits::NAMESPACE_KEYS_EMPTIED_PER_BATCH).map(|n| put_command(&format!("acme:{n}"), "v"));
         for puts in flood.collect::<Vec<_>>().chunks(1_000) {
             log.batch(puts);
         }

@@ -11,8 +11,7 @@ use super::Service;
 use crate::error::{Error, ErrorKind};
 use crate::requests::authorizer::Caller;
 
-const HIDDEN: &str =
-    "the cause names a file, a backup or the archive of this node, so only an administrator can see it: read the log of the node";
+const HIDDEN: &str = "the cause names a file, a backup or the archive of this node, so only an administrator can see it: read the log of the node";
 
 impl Service {
     /// Returns an error about the state of this node or of its archive, as this caller may see it.

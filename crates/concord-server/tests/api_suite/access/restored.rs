@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use concord_auth::Policy;
 use concord_core::Revision;
-use concord_kv::{Config, ErrorKind};
 use concord_kv::access::{Permission, Permissions};
 use concord_kv::backup::RestoreOptions;
 use concord_kv::backup::RestoredPolicy;
+use concord_kv::{Config, ErrorKind};
 use concord_server::Concord;
 use tempfile::TempDir;
 
@@ -182,9 +182,15 @@ async fn a_plan_names_the_tokens_whose_rights_change() {
 #[tokio::test]
 async fn an_open_cluster_serves_a_protected_backup_only_by_choice() {
     let source_dir = TempDir::new().unwrap();
-    let source = Concord::open(Config::at(source_dir.path()).with_auth()).await.unwrap();
+    let source = Concord::open(Config::at(source_dir.path()).with_auth())
+        .await
+        .unwrap();
     source.put("secret", "v").await.unwrap();
-    let is_protected = async || Policy::of(&source.service().node().published().view).is_protected().then_some(());
+    let is_protected = async || {
+        Policy::of(&source.service().node().published().view)
+            .is_protected()
+            .then_some(())
+    };
     eventually("the cluster records its mode", is_protected).await;
     let file = backup(&source_dir, &source).await;
     source.shutdown().await.unwrap();
@@ -196,14 +202,19 @@ async fn an_open_cluster_serves_a_protected_backup_only_by_choice() {
     let (_dir, db) = open().await;
     put(&db, "used", "v").await;
     let refused = db.backups().restore_file(&file, unstated).await.unwrap_err();
-    assert!(refused.message().contains("the backup requires tokens"), "{refused}");
+    assert!(
+        refused.message().contains("the backup requires tokens"),
+        "{refused}"
+    );
     assert!(db.get("secret").await.unwrap().data.is_none());
     db.backups().restore_file(&file, KEEP).await.unwrap();
     assert!(db.get("secret").await.unwrap().data.is_some());
     db.shutdown().await.unwrap();
 
     let off_dir = TempDir::new().unwrap();
-    let off = Concord::open(Config::at(off_dir.path()).without_auth()).await.unwrap();
+    let off = Concord::open(Config::at(off_dir.path()).without_auth())
+        .await
+        .unwrap();
     put(&off, "used", "v").await;
     off.backups().restore_file(&file, unstated).await.unwrap();
     off.shutdown().await.unwrap();
