@@ -11,6 +11,7 @@ pub(crate) mod keyspace;
 pub(crate) mod lines;
 pub(crate) mod prefix;
 pub(crate) mod query;
+pub(crate) mod rate;
 pub(crate) mod rights;
 pub(crate) mod subscription;
 pub(crate) mod transfer;

@@ -31,11 +31,16 @@ impl Setup {
 
     /// Turns access control on. A command without a token of its own has the root token.
     async fn with_tokens() -> Self {
+        Self::with_tokens_and(&[]).await
+    }
+
+    async fn with_tokens_and(variables: &[(&str, &str)]) -> Self {
         let mut setup = Self {
             cluster: Cluster::of(1),
             folder: TempDir::new().unwrap(),
         };
         let mut start = setup.cluster.node(1).command();
+        start.envs(variables.iter().copied());
         start.env("CONCORD_AUTH_MODE", "on");
         start.env("CONCORD_AUTH_ROOT_TOKEN_FILE", setup.path("root"));
         setup.cluster.node(1).start_as(start);
@@ -198,4 +203,46 @@ async fn what_is_obviously_wrong_starts_nothing_and_writes_nothing() {
     for name in ["cache", "a.env", "a.json", "a.conf"] {
         assert!(!setup.path(name).exists(), "{name}");
     }
+}
+
+#[tokio::test]
+async fn reads_wait_for_the_rate_of_a_tenant_and_then_the_cache_serves() {
+    let setup = Setup::with_tokens().await;
+    setup.ok("tenant create acme");
+    setup.write("token", &setup.ok("token create --role tenant_acme"));
+    let mut options = "--token-file token".to_owned();
+    for number in 0..8 {
+        setup.ok(&format!("put acme:{number}/v{number} {number}"));
+        options += &format!(" --prefix acme:{number}/");
+    }
+    // One read of these prefixes needs more requests than that.
+    setup.ok("tenant update acme --max-ops-per-sec 20");
+    let run = format!("run {options} --cache cache -- echo $V7");
+    assert_eq!(setup.ok(&run), "7\n");
+    let mirror = setup.start(&format!("mirror app.env {options}"));
+    setup.wait_for("app.env", "V7=7\n").await;
+    drop(mirror);
+
+    setup.ok("tenant update acme --max-ops-per-sec 3");
+    assert_eq!(setup.ok("export --token-file token").lines().count(), 8);
+
+    setup.ok("tenant update acme --max-ops-per-sec 1");
+    let run = run.replace("--cache", "--timeout 300ms --cache");
+    let cached = setup.output(&run);
+    assert_eq!(stdout(&cached), "7\n", "{cached:?}");
+    assert!(stderr(&cached).contains("may be old"), "{cached:?}");
+    setup.fails(&run.replace("--cache cache ", ""), 9, "rate_limited");
+}
+
+#[tokio::test]
+async fn a_node_without_a_free_watch_still_tells_the_rights_of_a_token() {
+    let setup = Setup::with_tokens_and(&[("CONCORD_LIMITS_WATCHES_MAX", "1")]).await;
+    setup.ok("put app/a 1");
+    setup.ok("role create web read --at app/*");
+    setup.write("token", &setup.ok("token create --role web"));
+    let _watching = setup.start("mirror app.env --prefix app/");
+    setup.wait_for("app.env", "A=1\n").await;
+    setup.fails("watch app/", 7, "overloaded");
+    assert!(setup.ok("export app/ --token-file token").contains("app/a"));
+    setup.fails("export --token-file token", 6, "may not read every key");
 }

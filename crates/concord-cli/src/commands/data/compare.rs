@@ -16,11 +16,11 @@ use bytes::Bytes;
 use concord_core::wire_structs;
 use concord_http::json::PutRecord;
 use concord_kv::lease::LeaseId;
-use concord_kv::read::Scan;
-use concord_kv::{Record, Value};
+use concord_kv::read::Page;
+use concord_kv::{Error, Record, Value};
 use concord_remote::api::ValueBody;
 use futures::stream::LocalBoxStream;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
 pub(super) use self::sort::Sorter;
 use super::lines::{Lines, Records, Selection};
@@ -77,7 +77,10 @@ impl From<PutRecord> for Entry {
 }
 
 /// Returns the records of a scan of `selection.from`, with their new prefix.
-pub(super) fn of_scan(scan: Scan<'_>, selection: Selection) -> Entries<'_> {
+pub(super) fn of_scan<'a>(
+    pages: impl Stream<Item = Result<Page, Error>> + 'a,
+    selection: Selection,
+) -> Entries<'a> {
     let entry = move |record: Record| Entry {
         key: selection.of_key(record.key.as_bytes()).unwrap_or_default().into(),
         expires: record.expires_at.is_some() && record.lease.is_none(),
@@ -87,14 +90,15 @@ pub(super) fn of_scan(scan: Scan<'_>, selection: Selection) -> Entries<'_> {
         ttl: None,
         expires_at_ms: None,
     };
-    scan.records().map_ok(entry).err_into().boxed_local()
+    let records = pages.map_ok(|page| stream::iter(page.records).map(Ok::<_, Error>));
+    records.try_flatten().map_ok(entry).err_into().boxed_local()
 }
 
 /// Reads the selected records of a file, and lets `check` reject each. Also returns how the file is incomplete.
 pub(super) fn of_file(
     mut records: Records,
     lines: &mut Lines,
-    check: impl Fn(&PutRecord) -> Result<(), concord_kv::Error>,
+    check: impl Fn(&PutRecord) -> Result<(), Error>,
 ) -> Result<(Sorter, Option<String>), CliError> {
     let mut sorter = Sorter::default();
     while lines.read(&mut records)? {

@@ -8,7 +8,6 @@ use std::future::ready;
 use std::path::{Path, PathBuf};
 
 use concord_kv::Concord;
-use concord_kv::read::Scan;
 use concord_kv::undo::When;
 use concord_remote::api::{Format, KeyBody, ValueBody};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -16,10 +15,11 @@ use serde::Serialize;
 
 use super::compare::{self, Entries, Entry, Pair, Pairs};
 use super::lines::{Lines, Records, Selection};
+use super::rate::Retry;
 use super::rights;
 use crate::args::{ClientArgs, DiffArgs, InputArgs, TlsArgs};
 use crate::commands::files::context;
-use crate::commands::options::{self, Given as _};
+use crate::commands::options;
 use crate::error::CliError;
 use crate::escape::{shown, shown_in_json};
 use crate::input::name_of;
@@ -135,9 +135,9 @@ impl<'a> Side<'a> {
             Self::File(path) => entries_of_file(&path, keys, input)?,
             Self::Cluster { revision, at, .. } => {
                 let prefix = rights::readable(db, &keys.from, args.partial).await?;
-                let revision = options::revision_at(db, revision, at).await?;
-                let scan = db.scan().prefix(&prefix).given(revision, Scan::revision);
-                compare::of_scan(scan, keys)
+                let retry = Retry::per_request(db);
+                let revision = retry.send(|| options::revision_at(db, revision, at)).await?;
+                compare::of_scan(retry.pages(db.scan().prefix(&prefix), revision), keys)
             }
         };
         let with_leases = args.with_leases;

@@ -2,9 +2,11 @@
 //!
 //! The answer follows from the rights alone. It does not depend on whether a hidden key exists.
 
-use concord_kv::access::{Permission, Permissions};
+use concord_kv::access::{Permission, Permissions, Whoami};
 use concord_kv::{Concord, Error, ErrorKind};
+use futures::future::try_join_all;
 
+use super::rate::Retry;
 use crate::error::{CliError, fact};
 use crate::escape::shown;
 use crate::output::note;
@@ -19,18 +21,23 @@ struct Scope {
 impl Scope {
     /// For the token of a tenant, no prefix means its namespace.
     async fn of(db: &Concord, given: &str) -> Result<Self, Error> {
-        let caller = db.whoami().await?;
+        let retry = Retry::per_request(db);
+        let caller = retry.send(|| db.whoami()).await?;
+        Self::of_caller(db, &caller, given, retry).await
+    }
+
+    async fn of_caller(db: &Concord, caller: &Whoami, given: &str, retry: Retry) -> Result<Self, Error> {
         if caller.everywhere.covers(Permissions::of(&[Permission::Read])) {
             return Ok(Self {
                 prefix: given.to_owned(),
                 is_whole: true,
             });
         }
-        let prefix = match caller.tenant {
+        let prefix = match &caller.tenant {
             Some(tenant) if given.is_empty() => format!("{tenant}:"),
             Some(_) | None => given.to_owned(),
         };
-        let is_whole = may_watch_all(db, &prefix).await?;
+        let is_whole = may_watch_all(db, &prefix, retry).await?;
         Ok(Self { prefix, is_whole })
     }
 
@@ -55,7 +62,8 @@ pub(super) async fn readable(db: &Concord, given: &str, accepts_part: bool) -> R
         return Ok(scope.prefix);
     }
     // A node refuses a scan if the token may read no key of its range. `--partial` does not help then.
-    let message = match db.scan().prefix(given).keys_only().limit(1).await {
+    let scan = || db.scan().prefix(given).keys_only().limit(1);
+    let message = match Retry::per_request(db).send(scan).await {
         Ok(_) => format!(
             "{}: use a narrower prefix or another token, or leave out the hidden keys with --partial",
             scope.gap()
@@ -70,10 +78,13 @@ pub(super) async fn readable(db: &Concord, given: &str, accepts_part: bool) -> R
     Err(CliError::request("forbidden", message))
 }
 
-/// Fails unless the token may read all keys with a prefix.
-pub(crate) async fn check_whole(db: &Concord, prefix: &str) -> Result<(), CliError> {
-    let scope = Scope::of(db, prefix).await?;
-    if !scope.is_whole {
+/// Fails unless the token may read all keys of all prefixes.
+pub(crate) async fn check_whole(db: &Concord, prefixes: &[String], retry: Retry) -> Result<(), CliError> {
+    let caller = retry.send(|| db.whoami()).await?;
+    let scopes = prefixes
+        .iter()
+        .map(|prefix| Scope::of_caller(db, &caller, prefix, retry));
+    if let Some(scope) = try_join_all(scopes).await?.iter().find(|scope| !scope.is_whole) {
         let message = format!("{}: use a narrower prefix or another token", scope.gap());
         return Err(CliError::request("forbidden", message));
     }
@@ -96,12 +107,19 @@ pub(super) async fn comparable(db: &Concord, given: &str) -> Result<Option<Strin
 }
 
 /// All released servers refuse such a watch to a token that lacks a part of the prefix.
-async fn may_watch_all(db: &Concord, prefix: &str) -> Result<bool, Error> {
-    match db.watch().prefix(prefix).whole().await {
+async fn may_watch_all(db: &Concord, prefix: &str, retry: Retry) -> Result<bool, Error> {
+    match retry.send(|| db.watch().prefix(prefix).whole()).await {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == ErrorKind::Forbidden => Ok(false),
-        // A node counts a watch only after it has authorized it, so a tenant without a free watch can still export.
-        Err(error) if fact(&error, "quota") == Some("watches of this tenant") => Ok(true),
+        // A node counts a watch only after it has authorized it, so an export needs no free watch.
+        Err(error) if is_limit_of_watches(&error) => Ok(true),
         Err(error) => Err(error),
     }
+}
+
+/// Any other overload can come before the authorization. Only its text identifies the limit of the node.
+fn is_limit_of_watches(error: &Error) -> bool {
+    let is_of_tenant = fact(error, "quota") == Some("watches of this tenant");
+    let is_of_node = error.message().contains("watches are open on this node");
+    error.kind() == ErrorKind::Overloaded && (is_of_tenant || is_of_node)
 }

@@ -19,6 +19,8 @@ use super::reload::Reload;
 use super::source::{self, Snapshot};
 use super::{file, setting};
 use crate::args::{ClientArgs, MirrorArgs};
+use crate::commands::data::rate::{Retry, random_part};
+use crate::commands::data::rights;
 use crate::error::{CliError, Exit};
 use crate::input;
 use crate::os::{Signal, Signals};
@@ -87,7 +89,7 @@ async fn once(
     db: &Concord,
     reload: Option<&mut Reload<'_>>,
 ) -> Result<(), CliError> {
-    let snapshot = source::read(db, &mirror.args.keys.prefixes).await?;
+    let snapshot = source::read(db, &mirror.args.keys.prefixes, Retry::in_total(db)).await?;
     let revision = snapshot.revision;
     let text = mirror.text_of(snapshot)?;
     mirror.write(&text, revision)?;
@@ -156,7 +158,8 @@ impl Mirror<'_> {
             if began.elapsed() > RETRY_PAUSE_MAX {
                 self.retry_pause = RETRY_PAUSE_MIN;
             }
-            sleep(self.retry_pause).await;
+            // The mirrors of a fleet fail together, and must not return together.
+            sleep(self.retry_pause / 2 + random_part(self.retry_pause / 2)).await;
             self.retry_pause = RETRY_PAUSE_MAX.min(self.retry_pause * 2);
         }
     }
@@ -165,15 +168,16 @@ impl Mirror<'_> {
     async fn follow(&mut self, db: &Concord) -> Result<(), CliError> {
         let args = self.args;
         let prefixes = &args.keys.prefixes;
+        let retry = Retry::per_request(db);
         // The refusal of a watch would not name the prefix.
-        source::check_rights(db, prefixes).await?;
+        rights::check_whole(db, prefixes, retry).await?;
         let mut watchers = SelectAll::new();
         for prefix in prefixes {
-            watchers.push(db.watch().prefix(prefix).whole().await?);
+            watchers.push(retry.send(|| db.watch().prefix(prefix).whole()).await?);
         }
         loop {
             let began = Instant::now();
-            let snapshot = source::read(db, prefixes).await?;
+            let snapshot = source::read(db, prefixes, retry).await?;
             let revision = snapshot.revision;
             match self.text_of(snapshot) {
                 Ok(text) => self.write(&text, revision)?,
@@ -220,10 +224,11 @@ impl Mirror<'_> {
 
     /// Prints a problem, unless the last note has said the same a short time ago.
     fn report(&mut self, error: &CliError) {
-        let cause = match Exit::of(error.code()) == Exit::Unavailable {
-            // The message of an outage changes with each attempt.
-            true => "outage".to_owned(),
-            false => error.to_string(),
+        // The messages of an outage and of a rate change with each attempt.
+        let cause = match error.code() {
+            code if Exit::of(code) == Exit::Unavailable => "outage".to_owned(),
+            code @ "rate_limited" => code.to_owned(),
+            _ => error.to_string(),
         };
         if let Some((last, noted_at)) = &self.problem
             && *last == cause

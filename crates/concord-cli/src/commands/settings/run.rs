@@ -10,6 +10,7 @@ use concord_kv::interface::directory::Opener;
 use super::source::{self, Snapshot};
 use super::{cache, setting, variables};
 use crate::args::{ClientArgs, RunArgs};
+use crate::commands::data::rate::Retry;
 use crate::error::{CliError, Exit};
 use crate::os;
 use crate::output::note;
@@ -26,15 +27,20 @@ pub(crate) async fn run(args: &RunArgs, client: &ClientArgs, opener: Opener) -> 
     source::check_prefixes(&args.keys.prefixes)?;
     let environment = match read(args, client, opener).await {
         Ok(snapshot) => of_snapshot(args, snapshot)?,
-        Err(error) if Exit::of(error.code()) == Exit::Unavailable => of_cache(args, error)?,
+        Err(error) if is_outage(&error) => of_cache(args, error)?,
         Err(error) => return Err(error),
     };
     start(&args.command, &environment).await
 }
 
+/// A rate that has refused the reads until the timeout says as little about the settings as a cluster that is down.
+fn is_outage(error: &CliError) -> bool {
+    Exit::of(error.code()) == Exit::Unavailable || error.code() == "rate_limited"
+}
+
 async fn read(args: &RunArgs, client: &ClientArgs, opener: Opener) -> Result<Snapshot, CliError> {
     let session = Session::new(client, opener).await?;
-    let snapshot = source::read(&session.db, &args.keys.prefixes).await;
+    let snapshot = source::read(&session.db, &args.keys.prefixes, Retry::in_total(&session.db)).await;
     // The program may open the same directory.
     let closed = match session.directory {
         Some(directory) => directory.close().await,

@@ -4,15 +4,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use concord_kv::limits::MIRROR_RECORD_BYTES;
-use concord_kv::read::Scan;
 use concord_kv::{Concord, Record, Revision};
 use futures::TryStreamExt as _;
-use futures::future::try_join_all;
 use tokio::time::{Instant, sleep};
 
 use crate::commands::data::prefix::check_closed;
+use crate::commands::data::rate::Retry;
 use crate::commands::data::rights;
-use crate::commands::options::Given as _;
 use crate::error::CliError;
 
 /// The most bytes of all keys and values, with [`MIRROR_RECORD_BYTES`] for each key.
@@ -59,18 +57,12 @@ pub(super) fn check_prefixes(prefixes: &[String]) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Fails unless the token may read all keys of all prefixes.
-pub(super) async fn check_rights(db: &Concord, prefixes: &[String]) -> Result<(), CliError> {
-    try_join_all(prefixes.iter().map(|prefix| rights::check_whole(db, prefix))).await?;
-    Ok(())
-}
-
 /// Reads the present state. Starts again after a compaction or a restore, or if another cluster has begun to answer.
-pub(super) async fn read(db: &Concord, prefixes: &[String]) -> Result<Snapshot, CliError> {
+pub(super) async fn read(db: &Concord, prefixes: &[String], retry: Retry) -> Result<Snapshot, CliError> {
     let began = Instant::now();
     loop {
         let cluster_changes = db.cluster_changes();
-        let outcome = read_once(db, prefixes).await;
+        let outcome = read_once(db, prefixes, retry).await;
         // This error comes first, because another cluster rejects a cursor as invalid.
         let same_cluster = db.check_cluster(cluster_changes).map_err(CliError::from);
         match same_cluster.and(outcome) {
@@ -85,13 +77,13 @@ fn is_history_lost(error: &CliError) -> bool {
     matches!(error.code(), "compacted" | "future_revision")
 }
 
-async fn read_once(db: &Concord, prefixes: &[String]) -> Result<Snapshot, CliError> {
-    check_rights(db, prefixes).await?;
+async fn read_once(db: &Concord, prefixes: &[String], retry: Retry) -> Result<Snapshot, CliError> {
+    rights::check_whole(db, prefixes, retry).await?;
     let mut revision: Option<Revision> = None;
     let mut size_bytes = 0;
     let mut layers = Vec::new();
     for prefix in prefixes {
-        let mut pages = pin!(db.scan().prefix(prefix).given(revision, Scan::revision).pages());
+        let mut pages = pin!(retry.pages(db.scan().prefix(prefix), revision));
         let mut records = Vec::new();
         while let Some(page) = pages.try_next().await? {
             revision = revision.or(Some(page.revision));
@@ -105,7 +97,7 @@ async fn read_once(db: &Concord, prefixes: &[String]) -> Result<Snapshot, CliErr
         layers.push(Layer { prefix, records });
     }
     // Each page is filtered by the rights of its moment, and the token may have lost some.
-    check_rights(db, prefixes).await?;
+    rights::check_whole(db, prefixes, retry).await?;
     let revision = revision.unwrap_or(Revision::EMPTY);
     Ok(Snapshot { revision, layers })
 }

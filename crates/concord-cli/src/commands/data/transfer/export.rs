@@ -8,7 +8,6 @@ use std::pin::pin;
 use concord_core::plural::counted;
 use concord_kv::Concord;
 use concord_kv::lease::LeaseId;
-use concord_kv::read::Scan;
 use concord_remote::api::{Format, KeyBody, TtlBody, ValueBody};
 use futures::TryStreamExt as _;
 use serde::Serialize;
@@ -16,8 +15,9 @@ use serde_json::Value;
 
 use self::stream::{Direct, Stream};
 use crate::args::ExportArgs;
+use crate::commands::data::rate::Retry;
 use crate::commands::data::rights;
-use crate::commands::options::{self, Given as _};
+use crate::commands::options;
 use crate::error::{CliError, Exit};
 use crate::os;
 use crate::output::{is_watched, output_error};
@@ -80,9 +80,11 @@ async fn read(
 ) -> Result<u64, CliError> {
     let given = args.prefix.as_deref().or(args.positional.as_deref());
     let prefix = rights::readable(db, given.unwrap_or_default(), args.partial).await?;
-    let revision = options::revision_at(db, args.revision, args.at).await?;
-    let scan = db.scan().prefix(&prefix).given(revision, Scan::revision);
-    let mut pages = pin!(scan.pages());
+    let retry = Retry::per_request(db);
+    let revision = retry
+        .send(|| options::revision_at(db, args.revision, args.at))
+        .await?;
+    let mut pages = pin!(retry.pages(db.scan().prefix(&prefix), revision));
     let mut left_out = 0_u64;
     while let Some(page) = pages.try_next().await? {
         if page.records.is_empty() {

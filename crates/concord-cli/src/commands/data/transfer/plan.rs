@@ -12,6 +12,7 @@ use super::hash::{Hasher, PlanHash};
 use crate::args::ImportArgs;
 use crate::commands::data::compare::{self, Entries, Entry, Pair, Pairs, Sorter};
 use crate::commands::data::lines::Selection;
+use crate::commands::data::rate::Retry;
 use crate::commands::data::rights;
 use crate::error::CliError;
 
@@ -147,14 +148,8 @@ impl<'a> Planner<'a> {
         let prefix = rights::prunable(db, given).await?;
         // Nobody has reviewed the deletes of this import, so it spares what others write while it runs.
         if !args.dry_run && args.confirm.is_none() {
-            planner.prunes_upto = db
-                .scan()
-                .prefix(&prefix)
-                .keys_only()
-                .limit(1)
-                .await?
-                .revision
-                .get();
+            let scan = || db.scan().prefix(&prefix).keys_only().limit(1);
+            planner.prunes_upto = Retry::per_request(db).send(scan).await?.revision.get();
         }
         planner.prefix = Some(prefix);
         Ok(planner)
@@ -213,7 +208,7 @@ impl<'a> Planner<'a> {
             Some(end) if !has_other_keys => db.scan().between(range.start(), end),
             Some(_) | None => db.scan(),
         };
-        compare::of_scan(scan, Selection::default())
+        compare::of_scan(Retry::per_request(db).pages(scan, None), Selection::default())
     }
 
     fn decide_both(&self, old: &Entry, new: &Entry) -> Action {
