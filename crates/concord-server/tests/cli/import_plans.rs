@@ -230,6 +230,35 @@ async fn a_prune_plans_again_and_keeps_what_others_have_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_prune_is_one_revision_while_surplus_keys_go_and_equal_keys_are_rewritten() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let long = "x".repeat(1_000);
+    let surplus: Vec<String> = (0..22).map(|number| format!("OLD{number}=1\n")).collect();
+    let equal = format!("SHORT=1\nLONG={long}\nOTHER=1\n");
+    succeeded(import(node, ENV, &(surplus.concat() + &equal))).unwrap();
+    let change =
+        |number| format!("delete app/OLD{number}; put app/SHORT 1; put app/LONG {long} --compress=true");
+    let mut changes: Vec<String> = (0..20).map(change).collect();
+    // A different value is still a conflict, and a surplus key that is written stays.
+    changes[1] += "; put app/OTHER 2";
+    changes[2] += "; put app/OLD21 2";
+    let endpoint = interfering(node, changes).await;
+    let options = format!("{ENV} --prune {endpoint} -o json");
+    let output = import(node, &options, &format!("A={MARK}\n{equal}"));
+    let expected =
+        json!({"written": 4, "skipped": 0, "deleted": 18, "changed_keys": 20, "revision": revision(node)});
+    assert_eq!(
+        stdout(&output).parse::<Value>().ok(),
+        Some(expected),
+        "{output:?}"
+    );
+    assert!(stderr(&output).contains("kept 1 key:"), "{output:?}");
+    assert_eq!(ok(node, &words("get app/OTHER")), "1\n");
+    assert_eq!(ok(node, &words("get app/OLD21")), "2\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_the_changes_of_a_long_file_count_against_the_limit() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];

@@ -71,6 +71,8 @@ struct Done {
     unchanged: usize,
     /// The keys that `--prune` has deleted.
     deleted: usize,
+    /// The keys that `--prune` has left, although the input lacks them.
+    kept: usize,
     /// The revision of an import that was one transaction.
     revision: Option<u64>,
 }
@@ -81,8 +83,15 @@ fn report(out: &mut Out, done: Done, args: &ImportArgs) -> Result<(), CliError> 
         existing,
         unchanged,
         deleted,
+        kept,
         revision,
     } = done;
+    if args.prune && kept > 0 {
+        out.hint(&format!(
+            "kept {}: a key stays if it has a lease, was written during the import, or is too long",
+            counted(kept, "key")
+        ))?;
+    }
     let changed_keys = written - unchanged + deleted;
     if out.is_json() {
         return out.json(&json!({

@@ -16,11 +16,11 @@ use std::path::Path;
 
 use bytes::Bytes;
 use concord_core::key::KeyRange;
-use concord_core::plural::counted;
 use concord_kv::{Concord, Value};
 use futures::TryStreamExt as _;
 
 use self::conditions::Conditions;
+use self::steps::Tally;
 use super::plan::{Action, Counts, Planner};
 use super::{Done, checks, stopped};
 use crate::args::ImportArgs;
@@ -49,28 +49,22 @@ pub(super) async fn apply(
     let planner = Planner::new(&session.db, &selection.to, args).await?;
     let records = checks::read_all(session, path, selection, args).await;
     let records = records.map_err(|error| stopped(error, "wrote 0 records".to_owned()))?;
-    let (counts, done) = write(&session.db, &planner, records, args).await?;
-    let kept = counts.spared + counts.deleted - done.deleted;
-    if args.prune && kept > 0 {
-        session.out.hint(&format!(
-            "kept {}: a key stays if it has a lease, was written during the import, or is too long",
-            counted(kept, "key")
-        ))?;
-    }
-    Ok(done)
+    write(&session.db, &planner, records, args).await
 }
 
-/// Returns what the last attempt has planned, and what it has done.
 async fn write(
     db: &Concord,
     planner: &Planner<'_>,
     mut records: Sorter,
     args: &ImportArgs,
-) -> Result<(Counts, Done), CliError> {
+) -> Result<Done, CliError> {
     let range = compared_range(db, planner, &records, args).await?;
     let mut confirmed = None;
-    for _ in 0..ATTEMPTS_MAX {
+    for attempt in 0..ATTEMPTS_MAX {
         let mut conditions = Conditions::new(range.clone(), planner.prefix.is_some(), args);
+        if attempt > 0 && args.confirm.is_none() {
+            conditions.accept_equal_values(planner.prunes_upto);
+        }
         let mut writes = Writes::default();
         // A pipe can be read only once, so each attempt keeps the input for the next one.
         let input = std::mem::take(&mut records);
@@ -88,10 +82,10 @@ async fn write(
         }
         let counts = plan.counts;
         if !counts.is_one_revision() {
-            return Ok((counts, batches::write(db, writes, &counts, args).await?));
+            return batches::write(db, writes, &counts, args).await;
         }
-        if let Some(done) = commit(db, conditions, writes, &counts).await? {
-            return Ok((counts, done));
+        if let Some(done) = commit(db, conditions, writes, &counts, args).await? {
+            return Ok(done);
         }
     }
     let message = format!(
@@ -144,12 +138,14 @@ async fn commit(
     conditions: Conditions<'_>,
     writes: Writes,
     counts: &Counts,
+    args: &ImportArgs,
 ) -> Result<Option<Done>, CliError> {
     let mut done = Done {
         written: counts.created + counts.changed + counts.equal,
         existing: counts.skipped,
         unchanged: counts.equal,
-        deleted: counts.deleted,
+        deleted: 0,
+        kept: counts.spared,
         revision: None,
     };
     if counts.writes() == 0 {
@@ -158,10 +154,12 @@ async fn commit(
     let puts: Vec<Entry> = writes.puts.sorted().try_collect().await?;
     let deletes: Vec<Entry> = writes.deletes.sorted().try_collect().await?;
     let (txn, key_counts) = conditions.into_transaction();
-    let all = puts
-        .iter()
-        .map(steps::put)
-        .chain(deletes.iter().map(steps::delete));
+    let delete = |entry| match args.confirm {
+        Some(_) => steps::delete(entry),
+        // Another plan would spare a key that was written meanwhile, and would not see one that has gone.
+        None => steps::if_unchanged(entry, steps::delete(entry)),
+    };
+    let all = puts.iter().map(steps::put).chain(deletes.iter().map(delete));
     let txn = all.fold(txn, |txn, step| txn.then(step));
     let outcome = db.transact_with_counts(txn, key_counts).await.map_err(|error| {
         let hint = match error.may_have_written() {
@@ -170,6 +168,14 @@ async fn commit(
         };
         steps::failed(error, puts.iter().chain(&deletes), hint)
     })?;
-    done.revision = Some(outcome.revision.get());
-    Ok(outcome.succeeded.then_some(done))
+    if !outcome.succeeded {
+        return Ok(None);
+    }
+    let mut tally = Tally::default();
+    tally.add(&outcome.results);
+    done.deleted = tally.changed.saturating_sub(puts.len());
+    done.kept += tally.skipped;
+    // Without a change, the revision is that of another client, and nobody should revert it.
+    done.revision = (tally.changed > 0).then(|| outcome.revision.get());
+    Ok(Some(done))
 }

@@ -131,7 +131,7 @@ pub(super) struct Planner<'a> {
     /// `None` if the import has no prefix and does not prune. Only the keys of the input count then.
     pub(super) prefix: Option<String>,
     /// `--prune` deletes no key that was written after this revision.
-    prunes_upto: u64,
+    pub(super) prunes_upto: u64,
 }
 
 impl<'a> Planner<'a> {
@@ -179,9 +179,14 @@ impl<'a> Planner<'a> {
             let (action, entry) = match pair {
                 Pair::New(new) => (Action::Create, Entry { revision: 0, ..new }),
                 Pair::Old(old) => (self.decide_absent(&old), old),
-                Pair::Both(old, new) => {
-                    let revision = old.revision;
-                    (self.decide_both(&old, &new), Entry { revision, ..new })
+                Pair::Both(old, mut new) => {
+                    let action = self.decide_both(&old, &new);
+                    // Equal documents can have different bytes, and a compare of the value needs the stored ones.
+                    if action == Action::Equal && new.value != old.value {
+                        new.value = old.value;
+                    }
+                    new.revision = old.revision;
+                    (action, new)
                 }
             };
             counts.add(action, &entry);

@@ -2,11 +2,12 @@
 
 use concord_core::limits::BATCH_ITEMS_MAX;
 use concord_core::plural::counted;
-use concord_kv::txn::{Step, StepResult, Transaction, key};
-use concord_kv::{Concord, Error, ErrorKind, Revision};
+use concord_kv::txn::{Step, Transaction};
+use concord_kv::{Concord, Error, ErrorKind};
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use super::{Writes, steps};
+use super::Writes;
+use super::steps::{self, Tally, if_unchanged};
 use crate::args::ImportArgs;
 use crate::commands::data::compare::{Entry, Sorter};
 use crate::commands::data::transfer::plan::{BEYOND_LIMITS, Counts};
@@ -20,7 +21,7 @@ struct Batches<'a> {
     db: &'a Concord,
     /// It is halved if a gateway or a node limits the size of requests.
     keys_max: usize,
-    changed_keys: usize,
+    tally: Tally,
     sent_bytes: usize,
     progress: Progress,
 }
@@ -37,7 +38,7 @@ pub(super) async fn write(
     let mut batches = Batches {
         db,
         keys_max: BATCH_ITEMS_MAX,
-        changed_keys: 0,
+        tally: Tally::default(),
         sent_bytes: 0,
         progress: Progress::new("importing", Some(counts.bytes as u64)),
     };
@@ -46,23 +47,18 @@ pub(super) async fn write(
         false => steps::put(entry),
     };
     batches.send_all(writes.puts, put).await?;
-    let stored = batches.changed_keys;
+    let stored = batches.tally;
     let delete = |entry: &Entry| if_unchanged(entry, steps::delete(entry));
     batches.send_all(writes.deletes, delete).await?;
     batches.progress.end();
     Ok(Done {
-        written: stored + counts.equal,
-        existing: counts.skipped + counts.created + counts.changed - stored,
+        written: stored.changed + counts.equal,
+        existing: counts.skipped + stored.skipped,
         unchanged: counts.equal,
-        deleted: batches.changed_keys - stored,
+        deleted: batches.tally.changed - stored.changed,
+        kept: counts.spared + batches.tally.skipped - stored.skipped,
         revision: None,
     })
-}
-
-/// Lets a step run only if nobody has written its key since the plan.
-fn if_unchanged(entry: &Entry, step: Step) -> Step {
-    let is_unchanged = key(&entry.key).mod_revision().is(Revision::new(entry.revision));
-    Transaction::new().when(is_unchanged).then(step).into()
 }
 
 impl Batches<'_> {
@@ -86,13 +82,7 @@ impl Batches<'_> {
             let txn = batch.fold(Transaction::new(), |txn, entry| txn.then(step(entry)));
             match self.db.transact_with_counts(txn, Vec::new()).await {
                 Ok(outcome) => {
-                    let is_skipped =
-                        |result: &StepResult| matches!(result, StepResult::Transacted(one) if !one.succeeded);
-                    self.changed_keys += outcome
-                        .results
-                        .iter()
-                        .filter(|result| !is_skipped(result))
-                        .count();
+                    self.tally.add(&outcome.results);
                     self.sent_bytes += waiting
                         .drain(..count)
                         .map(|entry| bytes_of(&entry))
@@ -101,7 +91,7 @@ impl Batches<'_> {
                 }
                 Err(error) if count > 1 && is_too_large(&error) => self.keys_max = count / 2,
                 Err(error) => {
-                    let keys = counted(self.changed_keys, "key");
+                    let keys = counted(self.tally.changed, "key");
                     let written = format!("earlier batches have changed {keys}; run the whole import again");
                     return Err(steps::failed(error, waiting.iter(), &written));
                 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use concord_http::json::details_of;
-use concord_kv::Error;
 use concord_kv::lease::LeaseId;
-use concord_kv::txn::{Step, key};
+use concord_kv::txn::{Step, StepResult, Transaction, key};
+use concord_kv::{Error, Revision};
 use jiff::Timestamp;
 
 use crate::commands::data::compare::Entry;
@@ -23,6 +23,34 @@ pub(super) fn put(entry: &Entry) -> Step {
 
 pub(super) fn delete(entry: &Entry) -> Step {
     key(&entry.key).delete().into()
+}
+
+/// Lets a step run only if nobody has written its key since the plan. The key may have gone.
+pub(super) fn if_unchanged(entry: &Entry, step: Step) -> Step {
+    let next = Revision::new(entry.revision + 1);
+    let is_unchanged = key(&entry.key).mod_revision().is_less_than(next);
+    Transaction::new().when(is_unchanged).then(step).into()
+}
+
+/// What steps have done. The delete of a key that has gone is in neither number.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Tally {
+    pub(super) changed: usize,
+    /// The steps that [`if_unchanged`] has left out.
+    pub(super) skipped: usize,
+}
+
+impl Tally {
+    pub(super) fn add(&mut self, results: &[StepResult]) {
+        for result in results {
+            if let StepResult::Transacted(nested) = result {
+                self.skipped += usize::from(!nested.succeeded);
+                self.add(&nested.results);
+            } else if !matches!(result, StepResult::Deleted { count: 0, .. }) {
+                self.changed += 1;
+            }
+        }
+    }
 }
 
 /// Returns the TTL of a record now. The time since it was read must not move its deadline.
