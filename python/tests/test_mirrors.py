@@ -164,9 +164,10 @@ def test_a_mirror_refuses_a_prefix_while_its_token_may_read_only_a_part(tmp_path
             return subprocess.check_output(["concord", *arguments], env=variables, text=True, timeout=PATIENCE)
 
         concord("role", "create", "app", "--permissions", "read", "--at", "app/db/*")
-        token = concord("token", "create", "--name", "app", "--role", "app").strip()
+        token_file = tmp_path / "token"
+        token_file.write_text(concord("token", "create", "--name", "app", "--role", "app"))
         concord("put", "app/mode", "fast")
-        with concord_kv.connect(node.url, token, PATIENCE) as db:
+        with concord_kv.connect(node.url, timeout=PATIENCE, token_file=token_file) as db:
             with pytest.raises(concord_kv.Error, match="forbidden"):
                 db.mirror("app/")
             concord("acl", "set", "app", "app/*", "--permissions", "read")
@@ -179,7 +180,11 @@ def test_a_mirror_refuses_a_prefix_while_its_token_may_read_only_a_part(tmp_path
                 concord("acl", "set", "app", "app/*", "--permissions", "read")
                 wait_for(lambda: refusal(mirror) is None)
                 assert following(mirror) == {"mode": "fast"}
-                concord("token", "revoke", "app")
+                concord("acl", "delete", "app", "app/*")
+                wait_for(lambda: refusal(mirror) == "forbidden")
+                token_file.write_text(concord("token", "create", "--name", "next", "--role", "viewer"))
+                wait_for(lambda: refusal(mirror) is None)
+                concord("token", "revoke", "next")
                 wait_for(lambda: refusal(mirror) == "unauthorized")
 
 

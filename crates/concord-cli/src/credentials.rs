@@ -24,8 +24,8 @@ pub(crate) enum Variables {
     Ignored,
 }
 
-/// Returns a client with the endpoints, certificates and credentials of a command.
-pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, CliError> {
+/// Returns a client with the endpoints, certificates and credentials of a command, and the file from which it takes its token.
+pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<(Client, Option<PathBuf>), CliError> {
     let tls = args.tls.client_tls().map_err(CliError::Usage)?;
     let has_variables = variables == Variables::Used;
     let may_have_token = args.login.user.is_none() && (has_variables || args.token_file.is_some());
@@ -50,7 +50,7 @@ pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, 
             return Err(CliError::Usage("`--password-file` needs `--user`".to_owned()));
         }
         if let Some(path) = &args.token_file {
-            return Ok(client.with_token_file(path));
+            return Ok((client.with_token_file(path), Some(path.clone())));
         }
         if token.is_none()
             && has_variables
@@ -59,9 +59,10 @@ pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, 
             && args.tls.client_cert.is_none()
             && let Some((path, token)) = token_of_file_variable()
         {
-            return Ok(connect(token.as_deref().map(String::as_str))?.with_token_file(&path));
+            let client = connect(token.as_deref().map(String::as_str))?;
+            return Ok((client.with_token_file(&path), Some(path)));
         }
-        return Ok(client);
+        return Ok((client, None));
     };
     let password = match (&args.login.password_file, password) {
         (Some(path), _) => read_shared(path)
@@ -69,12 +70,13 @@ pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, 
         (None, Some(password)) => password,
         (None, None) => ask(args)?,
     };
-    Ok(client.with_password(user, &password))
+    Ok((client.with_password(user, &password), None))
 }
 
 /// Returns the file that `CONCORD_TOKEN_FILE` names, and its token.
 ///
 /// An unreadable file is no error. The variable may be meant for an application, and the command may need no token.
+/// The file may also appear later.
 fn token_of_file_variable() -> Option<(PathBuf, Option<Zeroizing<String>>)> {
     let note_unusable =
         |cause: &dyn std::fmt::Display| note(&format!("CONCORD_TOKEN_FILE is ignored: {cause}"));
@@ -85,7 +87,7 @@ fn token_of_file_variable() -> Option<(PathBuf, Option<Zeroizing<String>>)> {
         return None;
     }
     let token = input::token(Some(&path)).inspect_err(|error| note_unusable(error));
-    Some((path, token.ok()?))
+    Some((path, token.ok().flatten()))
 }
 
 /// Asks for the password at the terminal. The question omits the user, because `etcdctl` takes `NAME:PASSWORD` there.

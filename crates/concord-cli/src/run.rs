@@ -419,7 +419,7 @@ async fn dispatch(s: &mut Session, mut command: Command, client: &ClientArgs) ->
         Command::Rollback(args) => undo::rollback(s, &args).await,
         Command::Revert(args) => undo::revert(s, &args).await,
         Command::Watch(args) => watch::watch(s, &args).await,
-        Command::Mirror(args) => settings::mirror(s, &args, client).await,
+        Command::Mirror(args) => settings::mirror(s, &args).await,
         Command::Lease(command) => lease::run(s, &command).await,
         Command::Query(args) => query::query(s, &args).await,
         Command::Index(command) => index::run(s, &command).await,

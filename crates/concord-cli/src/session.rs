@@ -1,5 +1,7 @@
 //! What every command that asks a cluster has: its connections and its output.
 
+use std::path::PathBuf;
+
 use concord_kv::Concord;
 use concord_kv::interface::directory::Opener;
 use concord_remote::Calls;
@@ -14,7 +16,8 @@ use crate::output::Out;
 
 /// Returns a handle for a second cluster. It never gets the credentials in the variables, which belong to the first.
 pub(crate) fn other_cluster(args: &ClientArgs) -> Result<Concord, CliError> {
-    Ok(Calls::new(credentials::client(args, Variables::Ignored)?).into())
+    let (client, _) = credentials::client(args, Variables::Ignored)?;
+    Ok(Calls::new(client).into())
 }
 
 /// The state of a running client command.
@@ -27,18 +30,25 @@ pub(crate) struct Session {
     pub(crate) out: Out,
     /// What both reach with `--dir`.
     pub(crate) directory: Option<Directory>,
+    /// The file from which both take their token.
+    pub(crate) token_file: Option<PathBuf>,
 }
 
 impl Session {
     pub(crate) async fn new(args: &ClientArgs, opener: Opener) -> Result<Self, CliError> {
-        let (db, client, directory) = match &args.dir {
+        let (db, client, directory, token_file) = match &args.dir {
             Some(path) => {
                 let (directory, client) = Directory::with_client(path, opener, args).await?;
-                (directory.db.clone(), client, Some(directory))
+                (
+                    directory.db.clone(),
+                    client,
+                    Some(directory),
+                    args.token_file.clone(),
+                )
             }
             None => {
-                let client = credentials::client(args, Variables::Used)?;
-                (Calls::new(client.clone()).into(), client, None)
+                let (client, token_file) = credentials::client(args, Variables::Used)?;
+                (Calls::new(client.clone()).into(), client, None, token_file)
             }
         };
         Ok(Self {
@@ -46,6 +56,7 @@ impl Session {
             client,
             out: Out::new(args.output),
             directory,
+            token_file,
         })
     }
 

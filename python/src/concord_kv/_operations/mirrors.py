@@ -148,7 +148,7 @@ class Follower:
         while self._state is None and not self._is_closed:
             reader = _Reader(self.prefix, self._level)
             try:
-                await reader.load(self._client.call)
+                await reader.load(self._call)
             except Error as error:
                 if error.code not in _HISTORY_LOST or steady_clock() >= deadline:
                     raise
@@ -191,6 +191,11 @@ class Follower:
     def abandon(self) -> None:
         """Lets the thread end after its request. It takes no lock, because the garbage collector calls it."""
         self._is_closed = True
+
+    def _call(self, request: Request, scope: Scope | None = None, driver: Driver | None = None) -> Call:
+        # The last token can stay valid without its rights, while the file has one that works.
+        request.reloads_token_if_forbidden = True
+        return self._client.call(request, scope, driver)
 
     def _usable_state(self) -> _State:
         state = self._state
@@ -236,7 +241,7 @@ class Follower:
     async def _follow(self, run: _Run, reader: _Reader | None) -> None:
         def call(request: Request) -> Call:
             request.is_urgent = True
-            return self._client.call(request, run.scope, run.driver)
+            return self._call(request, run.scope, run.driver)
 
         outage = Outage(run.scope.pause, self._work)
         refusal_pause = _REFUSAL_PAUSE_SECONDS_MIN

@@ -100,9 +100,12 @@ class Call:
         return earlier if is_cut_short and isinstance(earlier, Unavailable) else failure
 
     def _finds_new_token(self, endpoint: Endpoint, failure: Exception) -> bool:
-        """Reads the token file again after `unauthorized`. Returns whether it has another token than the attempt."""
+        """Reads the token file again after a refusal. Returns whether it has another token than the attempt."""
         file = endpoint.token_file
-        if file is None or not isinstance(failure, Error) or failure.code != "unauthorized":
+        if file is None or not isinstance(failure, Error):
+            return False
+        lacks_right = failure.code == "forbidden" and self._request.reloads_token_if_forbidden
+        if failure.code != "unauthorized" and not lacks_right:
             return False
         file.reload()
         return file.token != self._token

@@ -54,6 +54,8 @@ class Request:
     outlasts_throttling: bool = False
     # Whether a closed handle still sends it. A release can be under way when its handle is closed.
     outlasts_close: bool = False
+    # Whether the token file is read again after `forbidden` too. Only for reads.
+    reloads_token_if_forbidden: bool = False
     # Whether its first failure ends it.
     is_tried_once: bool = False
     # A larger answer ends it with `AnswerTooLarge`.

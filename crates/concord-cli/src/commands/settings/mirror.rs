@@ -6,6 +6,7 @@
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::path::Path;
 use std::time::Duration;
 
 use concord_kv::{Concord, Revision, Watcher};
@@ -18,7 +19,7 @@ use super::format::Format;
 use super::reload::Reload;
 use super::source::{self, Snapshot};
 use super::{file, setting};
-use crate::args::{ClientArgs, MirrorArgs};
+use crate::args::MirrorArgs;
 use crate::commands::data::rate::{Retry, random_part};
 use crate::commands::data::rights;
 use crate::error::{CliError, Exit};
@@ -36,11 +37,7 @@ const UPDATE_PAUSE_MAX: Duration = Duration::from_secs(1);
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// `concord mirror`
-pub(crate) async fn mirror(
-    session: &Session,
-    args: &MirrorArgs,
-    client: &ClientArgs,
-) -> Result<(), CliError> {
+pub(crate) async fn mirror(session: &Session, args: &MirrorArgs) -> Result<(), CliError> {
     source::check_prefixes(&args.keys.prefixes)?;
     let changed = Notify::new();
     let mut mirror = Mirror {
@@ -57,7 +54,7 @@ pub(crate) async fn mirror(
     let work = async {
         match args.once {
             true => once(&mut mirror, &session.db, reload.as_mut()).await,
-            false => Err(continually(&mut mirror, session, client, reload.as_mut()).await),
+            false => Err(continually(&mut mirror, session, reload.as_mut()).await),
         }
     };
     let outcome = tokio::select! {
@@ -103,7 +100,6 @@ async fn once(
 async fn continually(
     mirror: &mut Mirror<'_>,
     session: &Session,
-    client: &ClientArgs,
     reload: Option<&mut Reload<'_>>,
 ) -> CliError {
     let changed = mirror.changed;
@@ -119,7 +115,7 @@ async fn continually(
         _ = session.db.stopped(), if session.directory.is_some() => {
             CliError::request("shutting_down", "the store of the directory has stopped")
         }
-        error = mirror.keep_current(session.db.clone(), client) => error,
+        error = mirror.keep_current(session.db.clone(), session.token_file.as_deref()) => error,
         never = commands => match never {},
     }
 }
@@ -141,7 +137,7 @@ struct Mirror<'a> {
 
 impl Mirror<'_> {
     /// Follows the prefixes through all failures. Returns only if the file cannot be written at the start.
-    async fn keep_current(&mut self, mut db: Concord, client: &ClientArgs) -> CliError {
+    async fn keep_current(&mut self, mut db: Concord, token_file: Option<&Path>) -> CliError {
         loop {
             let began = Instant::now();
             match self.follow(&db).await {
@@ -150,7 +146,7 @@ impl Mirror<'_> {
                 Err(error) => {
                     self.report(&error);
                     if Exit::of(error.code()) == Exit::Denied {
-                        db = with_present_token(db, client);
+                        db = with_present_token(db, token_file);
                     }
                 }
             }
@@ -256,14 +252,11 @@ async fn changes_after(watchers: &mut SelectAll<Watcher>, revision: Revision) ->
 }
 
 /// Reads the token file again. The client itself does so only for an invalid token, and not for a data directory.
-fn with_present_token(db: Concord, client: &ClientArgs) -> Concord {
+fn with_present_token(db: Concord, token_file: Option<&Path>) -> Concord {
     // A pipe can be read only once.
-    let Some(path) = client.token_file.as_deref().filter(|path| path.is_file()) else {
+    let Some(path) = token_file.filter(|path| path.is_file()) else {
         return db;
     };
-    if client.login.user.is_some() {
-        return db;
-    }
     match input::token(Some(path)) {
         Ok(Some(token)) => db.as_principal(&token),
         // The file may be in the middle of its replacement.

@@ -1,10 +1,10 @@
 //! `concord mirror`: its file and its command, through failures of all kinds.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 use std::time::{Duration, Instant};
 
-use super::Setup;
+use super::{Background, Setup};
 use crate::process::eventually;
 
 #[tokio::test]
@@ -189,6 +189,25 @@ async fn the_file_waits_through_lost_rights_and_a_revoked_token() {
     assert_eq!(setup.read("app.env"), "A=2\nB=1\n");
     use_new_token("third", "editor");
     setup.wait_for("app.env", "A=3\nB=1\n").await;
+}
+
+#[tokio::test]
+async fn the_token_file_of_the_variable_can_appear_late_and_be_replaced() {
+    let setup = Setup::with_tokens().await;
+    setup.ok("put app/a 1");
+    let mut command = setup.command("mirror app.env --prefix app/");
+    command.env("CONCORD_TOKEN_FILE", "token");
+    command.stderr(File::create(setup.path("notes")).unwrap());
+    let _mirror = Background(command.spawn().unwrap());
+    setup.wait_for("notes", "unauthorized").await;
+    setup.write("token", &setup.ok("token create --role viewer"));
+    setup.wait_for("app.env", "A=1\n").await;
+
+    setup.ok("acl set viewer app/a* read");
+    setup.ok("put app/a 2");
+    setup.wait_for("notes", "forbidden").await;
+    setup.write("token", &setup.ok("token create --role editor"));
+    setup.wait_for("app.env", "A=2\n").await;
 }
 
 #[tokio::test]
