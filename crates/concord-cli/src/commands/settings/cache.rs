@@ -19,6 +19,8 @@ const CACHE_BYTES_MAX: u64 = 64 << 20;
 #[derive(Deserialize, Serialize)]
 struct Content<P, V> {
     concord_cache: u32,
+    /// The endpoints or the directory. The id of the cluster would not help, because nobody tells it in an outage.
+    sources: P,
     prefixes: P,
     variables: V,
 }
@@ -39,14 +41,16 @@ fn existing(path: &Path) -> io::Result<Option<Existing>> {
     Ok(Some(Existing { bytes, is_trusted }))
 }
 
-/// Keeps the variables of these prefixes.
+/// Keeps the variables that these sources have under these prefixes.
 pub(super) fn store(
     path: &Path,
+    sources: &[String],
     prefixes: &[String],
     variables: &BTreeMap<String, String>,
 ) -> io::Result<()> {
     let content = serde_json::to_vec(&Content {
         concord_cache: VERSION,
+        sources,
         prefixes,
         variables,
     })?;
@@ -64,8 +68,12 @@ pub(super) fn store(
     file::replace(path, &content, None)
 }
 
-/// Returns the variables that were kept for the same prefixes in the same order.
-pub(super) fn load(path: &Path, prefixes: &[String]) -> io::Result<BTreeMap<String, String>> {
+/// Returns the variables that were kept for the same prefixes in the same order, and for at least one of these sources.
+pub(super) fn load(
+    path: &Path,
+    sources: &[String],
+    prefixes: &[String],
+) -> io::Result<BTreeMap<String, String>> {
     let old = existing(path)?.ok_or_else(|| io::Error::other("it does not exist"))?;
     // Whoever writes the variables of a program controls it.
     if !old.is_trusted {
@@ -79,6 +87,9 @@ pub(super) fn load(path: &Path, prefixes: &[String]) -> io::Result<BTreeMap<Stri
         serde_json::from_slice(&old.bytes).map_err(|_| unreadable())?;
     if content.concord_cache != VERSION {
         return Err(unreadable());
+    }
+    if !content.sources.iter().any(|source| sources.contains(source)) {
+        return Err(io::Error::other("it is for other endpoints or another directory"));
     }
     if content.prefixes != prefixes {
         return Err(io::Error::other("it is for other prefixes"));
@@ -98,14 +109,15 @@ mod tests {
         let path = directory.path().join("cache");
         let mut prefixes = ["a/", "b/"].map(str::to_owned);
         let variables = BTreeMap::from([("A".to_owned(), "1".to_owned())]);
-        store(&path, &prefixes, &variables).unwrap();
+        let sources = ["http://a:4000".to_owned()];
+        store(&path, &sources, &prefixes, &variables).unwrap();
         assert_eq!(
             fs::read_to_string(&path).unwrap(),
-            r#"{"concord_cache":1,"prefixes":["a/","b/"],"variables":{"A":"1"}}"#
+            r#"{"concord_cache":1,"sources":["http://a:4000"],"prefixes":["a/","b/"],"variables":{"A":"1"}}"#
         );
-        assert_eq!(load(&path, &prefixes).unwrap(), variables);
+        assert_eq!(load(&path, &sources, &prefixes).unwrap(), variables);
         prefixes.reverse();
-        assert!(load(&path, &prefixes).is_err());
+        assert!(load(&path, &sources, &prefixes).is_err());
     }
 
     #[test]
@@ -113,8 +125,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("app.json");
         fs::write(&path, "\"secret\"").unwrap();
-        assert!(store(&path, &[], &BTreeMap::new()).is_err());
-        assert!(!load(&path, &[]).unwrap_err().to_string().contains("secret"));
+        assert!(store(&path, &[], &[], &BTreeMap::new()).is_err());
+        assert!(!load(&path, &[], &[]).unwrap_err().to_string().contains("secret"));
         assert_eq!(fs::read_to_string(&path).unwrap(), "\"secret\"");
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
+use std::path::{self, PathBuf};
 use std::process::Command;
 
 use concord_kv::interface::directory::Opener;
@@ -25,9 +26,11 @@ type Environment = BTreeMap<String, String>;
 /// `concord run`. It has its own session, which ends before the program starts.
 pub(crate) async fn run(args: &RunArgs, client: &ClientArgs, opener: Opener) -> Result<(), CliError> {
     source::check_prefixes(&args.keys.prefixes)?;
-    let environment = match read(args, client, opener).await {
-        Ok(snapshot) => of_snapshot(args, snapshot)?,
-        Err(error) if is_outage(&error) => of_cache(args, error)?,
+    let session = Session::new(client, opener).await;
+    let sources = sources_of(client, session.as_ref().ok());
+    let environment = match async { read(args, session?).await }.await {
+        Ok(snapshot) => of_snapshot(args, &sources, snapshot)?,
+        Err(error) if is_outage(&error) => of_cache(args, &sources, error)?,
         Err(error) => return Err(error),
     };
     start(&args.command, &environment).await
@@ -38,8 +41,18 @@ fn is_outage(error: &CliError) -> bool {
     Exit::of(error.code()) == Exit::Unavailable || error.code() == "rate_limited"
 }
 
-async fn read(args: &RunArgs, client: &ClientArgs, opener: Opener) -> Result<Snapshot, CliError> {
-    let session = Session::new(client, opener).await?;
+/// Returns the directory or the endpoints, in one spelling and without the password of a proxy.
+fn sources_of(client: &ClientArgs, session: Option<&Session>) -> Vec<String> {
+    if let Some(dir) = &client.dir {
+        let absolute = path::absolute(dir).unwrap_or_else(|_| dir.clone());
+        return vec![absolute.components().collect::<PathBuf>().display().to_string()];
+    }
+    let mut endpoints = session.map_or_else(Vec::new, |session| session.client.endpoints().to_vec());
+    endpoints.sort();
+    endpoints
+}
+
+async fn read(args: &RunArgs, session: Session) -> Result<Snapshot, CliError> {
     let snapshot = source::read(&session.db, &args.keys.prefixes, Retry::in_total(&session.db)).await;
     // The program may open the same directory.
     let closed = match session.directory {
@@ -51,7 +64,7 @@ async fn read(args: &RunArgs, client: &ClientArgs, opener: Opener) -> Result<Sna
 }
 
 /// Checks the settings, and keeps them in the cache.
-fn of_snapshot(args: &RunArgs, snapshot: Snapshot) -> Result<Environment, CliError> {
+fn of_snapshot(args: &RunArgs, sources: &[String], snapshot: Snapshot) -> Result<Environment, CliError> {
     snapshot.notes().iter().for_each(|text| note(text));
     let mut environment = Environment::new();
     for (name, variable) in variables::of_layers(setting::of_layers(snapshot.layers)?)? {
@@ -66,7 +79,7 @@ fn of_snapshot(args: &RunArgs, snapshot: Snapshot) -> Result<Environment, CliErr
         environment.insert(name, variable.value);
     }
     if let Some(path) = &args.cache
-        && let Err(error) = cache::store(path, &args.keys.prefixes, &environment)
+        && let Err(error) = cache::store(path, sources, &args.keys.prefixes, &environment)
     {
         note(&format!("cannot write the cache {}: {error}", path.display()));
     }
@@ -74,12 +87,12 @@ fn of_snapshot(args: &RunArgs, snapshot: Snapshot) -> Result<Environment, CliErr
 }
 
 /// Returns the cached variables, or else the error of the outage.
-fn of_cache(args: &RunArgs, outage: CliError) -> Result<Environment, CliError> {
+fn of_cache(args: &RunArgs, sources: &[String], outage: CliError) -> Result<Environment, CliError> {
     let Some(path) = &args.cache else {
         return Err(outage);
     };
     let name = path.display();
-    match cache::load(path, &args.keys.prefixes) {
+    match cache::load(path, sources, &args.keys.prefixes) {
         Ok(environment) => {
             note(&format!(
                 "the cluster is unavailable, so the settings come from the cache {name} and may be old: {outage}"

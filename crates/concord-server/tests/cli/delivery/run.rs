@@ -8,7 +8,7 @@ use concord_kv::{Concord, Config};
 
 use super::Setup;
 use crate::cli::{stderr, stdout};
-use crate::process::concord;
+use crate::process::{concord, free_address};
 
 #[tokio::test]
 async fn a_later_prefix_wins_and_the_store_wins_over_the_environment() {
@@ -97,6 +97,11 @@ async fn the_cache_serves_the_same_prefixes_in_an_outage_but_not_after_a_refusal
     let cached = setup.output(&line);
     assert_eq!(stdout(&cached), "new\n", "{cached:?}");
     assert!(stderr(&cached).contains("may be old"), "{cached:?}");
+    let at = |endpoints: &str| line.replace("--cache", &format!("--endpoints {endpoints} --cache"));
+    let other = free_address();
+    setup.fails(&at(&other.to_string()), 7, "other endpoints");
+    let both = format!("{other},http://{}/", setup.cluster.node(1).http);
+    assert_eq!(setup.ok(&at(&both)), "new\n");
     setup.fails(&line.replace("app/", "other/"), 7, "other prefixes");
     setup.fails(&line.replace("--cache cache ", ""), 7, "unreachable");
     fs::set_permissions(setup.path("cache"), Permissions::from_mode(0o666)).unwrap();
