@@ -150,6 +150,9 @@ pub(crate) struct DeleteArgs {
     /// Delete all keys with this prefix, at one revision. It must not be empty.
     #[arg(long, conflicts_with = "keys")]
     pub(crate) prefix: Option<String>,
+    /// With --prefix: accept a prefix that ends in a letter or digit, although `web` also covers the keys of `web-admin/`.
+    #[arg(long, requires = "prefix", conflicts_with = "keys")]
+    pub(crate) open_prefix: bool,
     /// With --prefix: only count the keys.
     #[arg(long, requires = "prefix", conflicts_with = "keys")]
     pub(crate) dry_run: bool,

@@ -69,6 +69,9 @@ pub(crate) struct QueryArgs {
     /// --limit keys [default: 10000] at a revision of its own.
     #[arg(long, requires = "delete")]
     pub(crate) repeat: bool,
+    /// With --delete: accept a prefix that ends in a letter or digit, although `web` also covers the keys of `web-admin/`.
+    #[arg(long, requires = "delete")]
+    pub(crate) open_prefix: bool,
     /// Print how the query would run.
     #[arg(long, group = "verb")]
     pub(crate) explain: bool,

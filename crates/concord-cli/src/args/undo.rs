@@ -17,6 +17,9 @@ pub(crate) struct RollbackArgs {
     /// The same as PREFIX.
     #[arg(long)]
     pub(crate) prefix: Option<String>,
+    /// Accept a prefix that ends in a letter or digit, although `web` also covers the keys of `web-admin/`.
+    #[arg(long, conflicts_with_all = ["key", "all"])]
+    pub(crate) open_prefix: bool,
     /// Roll back this key.
     #[arg(long, conflicts_with_all = ["positional", "prefix", "all"])]
     pub(crate) key: Option<String>,

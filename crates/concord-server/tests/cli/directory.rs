@@ -113,7 +113,7 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
     let _held = db.lock("report").ttl(PATIENCE * 10).acquire().await.unwrap();
     ok(dir, "put k two");
     assert_eq!(db.get("k").await.unwrap().data.unwrap().text(), Some("two"));
-    ok(dir, &format!("rollback k --to-revision {first} --yes"));
+    ok(dir, &format!("rollback --key k --to-revision {first} --yes"));
     for (line, printed) in [
         ("get k", "one"),
         ("export k", r#""key":"k""#),

@@ -79,6 +79,32 @@ async fn archiving() -> Cluster {
 }
 
 #[tokio::test]
+async fn a_prefix_without_a_separator_destroys_nothing_unasked() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    all(node, "put other 1");
+    for line in [
+        "delete --prefix web",
+        "query --prefix web --delete",
+        "rollback --prefix web --to-revision 2 --yes",
+    ] {
+        all(node, "put web/a 1; put web-admin/a 1");
+        fails(node, &words(line), 2, "--open-prefix");
+        assert_eq!(all(node, "query --prefix web --count"), "2");
+        assert_eq!(
+            all(node, &format!("{line} --open-prefix; scan --keys-only")),
+            "other"
+        );
+    }
+    for line in [
+        "delete --prefix web --dry-run",
+        "rollback web --to-revision 2 --dry-run",
+    ] {
+        fails(node, &words(line), 2, "`web/`");
+    }
+}
+
+#[tokio::test]
 async fn a_range_of_revisions_is_reverted_from_memory_and_from_the_archive() {
     let cluster = archiving().await;
     let node = &cluster.nodes[0];

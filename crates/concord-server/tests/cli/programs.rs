@@ -129,7 +129,7 @@ async fn everything_is_deleted_only_when_that_is_said() {
     ] {
         fails(node, words, 2, "--all");
     }
-    ok(node, &["query", "--delete", "--prefix", "b"]);
+    ok(node, &["query", "--delete", "--prefix", "b", "--open-prefix"]);
     assert_eq!(ok(node, &["get", "a"]), "1\n");
     assert!(ok(node, &["query", "--delete", "--all"]).contains("1 key deleted"));
     fails(node, &["get", "a"], 3, "not_found");

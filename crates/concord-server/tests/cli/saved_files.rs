@@ -170,7 +170,15 @@ async fn many_keys_are_imported_and_deleted_in_steps() {
     let txn = utf16(r#"{"success":[{"put":{"key":"other","value":1}}]}"#);
     succeeded(run_with_input(node, &["txn", "--file", "-"], &txn));
 
-    let delete = ["query", "--prefix", "n", "--delete", "--timeout", "60s"];
+    let delete = [
+        "query",
+        "--prefix",
+        "n",
+        "--open-prefix",
+        "--delete",
+        "--timeout",
+        "60s",
+    ];
     fails(node, &delete, 4, "--repeat");
     assert!(ok(node, &[&delete[..], &["--repeat"]].concat()).ends_with(", 10001 keys deleted\n"));
     assert_eq!(ok(node, &["scan", "--keys-only"]), "other\n");

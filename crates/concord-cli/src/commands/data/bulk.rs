@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::key::{check_size, json_from, key_of, no_such_key};
 use super::lines::{Lines, Records, operations};
+use super::prefix::check_destructive;
 use crate::args::{ConditionArgs, DeleteArgs, GetArgs, PutManyArgs, TouchArgs, TxnArgs};
 use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
@@ -94,6 +95,7 @@ async fn delete_prefix(db: &Concord, out: &mut Out, prefix: &str, args: &DeleteA
         let message = "--prefix is empty: to delete every key, use `concord query --delete --all`";
         return Err(CliError::Usage(message.to_owned()));
     }
+    check_destructive(prefix, args.open_prefix)?;
     if args.dry_run {
         let found = db.scan().prefix(prefix).count().await?;
         let answer = json!({ "dry_run": true, "revision": found.revision.get(), "count": found.count });

@@ -9,6 +9,7 @@ use concord_kv::query::Query;
 use concord_kv::{Concord, Error, ErrorKind};
 use serde_json::json;
 
+use super::prefix::check_destructive;
 use crate::args::QueryArgs;
 use crate::commands::options::{self, Given as _, once};
 use crate::error::{CliError, fact};
@@ -23,6 +24,7 @@ pub(crate) async fn query(Session { db, out, .. }: &mut Session, args: &QueryArg
         return Err(CliError::Usage(message.to_owned()));
     }
     if args.delete {
+        check_destructive(args.prefix.as_deref().unwrap_or_default(), args.open_prefix)?;
         return delete(db, out, args).await;
     }
     if args.count {

@@ -9,6 +9,7 @@ use concord_http::json::UndoAnswer;
 use concord_kv::undo::{Counts, Point, Report, Skip, Undo};
 use concord_kv::{ErrorKind, Revision};
 
+use super::prefix::check_destructive;
 use crate::args::{RevertArgs, RollbackArgs, UndoArgs};
 use crate::commands::options::Given as _;
 use crate::error::CliError;
@@ -36,6 +37,7 @@ pub(crate) async fn rollback(
         };
         return Err(CliError::Usage(message.to_owned()));
     }
+    check_destructive(prefix, args.open_prefix)?;
     // A time ago moves on while the user decides, so all requests name its revision.
     let to = Point::Revision(match args.to {
         Some(when) => db.revision_at(when).await?,

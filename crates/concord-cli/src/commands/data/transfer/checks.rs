@@ -12,7 +12,7 @@ use crate::args::ImportArgs;
 use crate::commands::data::compare::{Entry, Sorter};
 use crate::commands::data::key::check_size;
 use crate::commands::data::lines::{Lines, Records, Selection};
-use crate::commands::data::prefix::check_closed;
+use crate::commands::data::prefix::check_destructive;
 use crate::error::CliError;
 use crate::input::{self, is_standard};
 use crate::os;
@@ -35,11 +35,7 @@ pub(super) fn check_target(prefix: &str, args: &ImportArgs) -> Result<(), CliErr
         let message = "--prune would delete every key that the file does not have: give --prefix, or confirm with --all";
         return Err(CliError::Usage(message.to_owned()));
     }
-    if args.open_prefix {
-        return Ok(());
-    }
-    check_closed(prefix)
-        .map_err(|reason| CliError::Usage(format!("{reason}, or let --prune delete them with --open-prefix")))
+    check_destructive(prefix, args.open_prefix)
 }
 
 fn check_key(record: &PutRecord) -> Result<(), Error> {
