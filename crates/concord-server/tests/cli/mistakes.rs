@@ -105,6 +105,20 @@ async fn a_prefix_without_a_separator_destroys_nothing_unasked() {
 }
 
 #[tokio::test]
+async fn a_glob_as_the_prefix_gives_no_empty_export_and_no_equal_sides() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    all(node, "put app/a 1; put app/a 2");
+    let export = run_with_input(node, &words("export app/*"), b"");
+    assert_eq!(export.status.code(), Some(2));
+    assert!(stderr(&export).contains("use `app/`"), "{export:?}");
+    fails(node, &words("diff 2 --prefix app/*"), 2, "use `app/`");
+    assert_eq!(all(node, "diff 2 --prefix none/"), "");
+    assert!(all(node, "put app/*b 1; export app/*").contains("app/*b"));
+    assert_eq!(all(node, "diff now --prefix app/*"), "");
+}
+
+#[tokio::test]
 async fn a_range_of_revisions_is_reverted_from_memory_and_from_the_archive() {
     let cluster = archiving().await;
     let node = &cluster.nodes[0];

@@ -126,6 +126,7 @@ pub(super) struct Pairs<'a> {
     new: Entries<'a>,
     /// The records that were read, and are not yet part of a pair.
     heads: (Option<Entry>, Option<Entry>),
+    has_keys: bool,
 }
 
 impl<'a> Pairs<'a> {
@@ -134,7 +135,13 @@ impl<'a> Pairs<'a> {
             old: old.fuse().boxed_local(),
             new: new.fuse().boxed_local(),
             heads: (None, None),
+            has_keys: false,
         }
+    }
+
+    /// Returns whether either side has had a record so far.
+    pub(super) const fn has_keys(&self) -> bool {
+        self.has_keys
     }
 
     /// Returns the pair with the next key.
@@ -146,6 +153,7 @@ impl<'a> Pairs<'a> {
             self.heads.1 = self.new.try_next().await?;
         }
         let (old, new) = &mut self.heads;
+        self.has_keys |= old.is_some() || new.is_some();
         let order = match (&*old, &*new) {
             (Some(old), Some(new)) => old.key.cmp(&new.key),
             (Some(_), None) => Ordering::Less,

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::compare::{self, Entries, Entry, Pair, Pairs};
 use super::lines::{Lines, Records, Selection};
+use super::prefix::check_no_pattern;
 use super::rate::Retry;
 use super::rights;
 use crate::args::{ClientArgs, DiffArgs, InputArgs, TlsArgs};
@@ -62,8 +63,13 @@ pub(crate) async fn diff(
     let new_input = input_of(&new, &old);
     let old = old.entries(&old_db, of_old, old_input, args).await?;
     let new = new.entries(&new_db, of_new, new_input, args).await?;
-    match print_all(&mut session.out, Pairs::new(old, new), args.keys_only).await {
-        Ok(0) => Ok(()),
+    let mut pairs = Pairs::new(old, new);
+    match print_all(&mut session.out, &mut pairs, args.keys_only).await {
+        Ok(0) if pairs.has_keys() => Ok(()),
+        Ok(0) => {
+            check_no_pattern(args.prefix.as_deref().unwrap_or_default())?;
+            check_no_pattern(args.to_prefix.as_deref().unwrap_or_default())
+        }
         // Only differences are printed, so there was one.
         Ok(_) | Err(CliError::ReaderGone) => Err(CliError::Exited(1)),
         Err(error) => Err(error),
@@ -174,7 +180,7 @@ fn entries_of_file(path: &Path, keys: Selection, input: &InputArgs) -> Result<En
 }
 
 /// Prints the differences, and returns their number.
-async fn print_all(out: &mut Out, mut pairs: Pairs<'_>, keys_only: bool) -> Result<u64, CliError> {
+async fn print_all(out: &mut Out, pairs: &mut Pairs<'_>, keys_only: bool) -> Result<u64, CliError> {
     let (mut added, mut changed, mut removed) = (0_u64, 0_u64, 0_u64);
     while let Some(pair) = pairs.take().await? {
         let (count, change, mark, key, old, new) = match &pair {

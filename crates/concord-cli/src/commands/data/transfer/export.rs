@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use self::stream::{Direct, Stream};
 use crate::args::ExportArgs;
+use crate::commands::data::prefix::check_no_pattern;
 use crate::commands::data::rate::Retry;
 use crate::commands::data::rights;
 use crate::commands::options;
@@ -86,10 +87,9 @@ async fn read(
         .await?;
     let mut pages = pin!(retry.pages(db.scan().prefix(&prefix), revision));
     let mut left_out = 0_u64;
+    let mut has_keys = false;
     while let Some(page) = pages.try_next().await? {
-        if page.records.is_empty() {
-            options::note_star(given);
-        }
+        has_keys |= !page.records.is_empty();
         for record in &page.records {
             if record.lease.is_some() && !args.with_leases {
                 left_out += 1;
@@ -108,6 +108,9 @@ async fn read(
             });
             print(&exported.map_err(|error| CliError::request("corrupt", error.to_string()))?)?;
         }
+    }
+    if !has_keys {
+        check_no_pattern(&prefix)?;
     }
     // Each page is filtered by the rights of its moment, and the token may have lost some.
     rights::readable(db, &prefix, args.partial).await?;
