@@ -539,6 +539,13 @@ async fn transactions_are_read_from_files_and_answered_step_by_step() {
         answer["results"][0]["get"]["records"][0]["value"].as_u64(),
         Some(u64::MAX)
     );
+    assert!(second.status.success(), "{second:?}");
+    for (failure, exit) in [("", 5), (r#","failure":[]"#, 0)] {
+        let txn = format!(r#"{{"compare":[{{"key":"a","exists":false}}]{failure}}}"#);
+        let failed = run_with_input(node, &["txn", "--file", "-"], txn.as_bytes());
+        assert_eq!(stdout(&failed), "revision 2: a compare failed\n");
+        assert_eq!(failed.status.code(), Some(exit));
+    }
     let bad = run_with_input(
         node,
         &["txn", "--file", "-"],

@@ -104,7 +104,7 @@ pub(crate) struct ConditionArgs {
 #[derive(Debug, Args)]
 pub(crate) struct TxnArgs {
     /// The transaction as JSON, `{"compare":[..],"success":[..],"failure":[..]}`: a file, or `-` for
-    /// standard input.
+    /// standard input. Without `failure`, a failed compare gives the exit code 5.
     #[arg(long, value_hint = ValueHint::FilePath)]
     pub(crate) file: PathBuf,
     #[command(flatten)]

@@ -13,6 +13,8 @@ use concord_kv::read::GetMany;
 use concord_kv::txn::{self, StepResult};
 use concord_kv::{Concord, Error, ErrorKind};
 use concord_remote::http::Request;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::key::{check_size, json_from, key_of, no_such_key};
@@ -178,18 +180,38 @@ pub(crate) async fn put(session: &mut Session, args: &PutManyArgs) -> Result<(),
         .answer(&answer, format!("revision {}", plain(answer.get("revision"))))
 }
 
-/// `concord txn`. A failed compare is not an error: the field `succeeded` states the result.
+/// What the command itself reads of a transaction.
+#[derive(Deserialize)]
+struct Branches {
+    failure: Option<IgnoredAny>,
+}
+
+/// `concord txn`. A failed compare is an error, unless the file provides for it with `failure`.
 pub(crate) async fn txn(session: &mut Session, args: &TxnArgs) -> Result<(), CliError> {
     let body = json_from(&args.file)?;
+    // The node reports a body that is invalid.
+    let has_failure =
+        serde_json::from_slice(&body).is_ok_and(|branches: Branches| branches.failure.is_some());
     let request = Request::post("/api/v1/txn")
         .body("application/json", body)
         .idempotent(args.idempotency.idempotency_key.as_ref());
     let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
     let held = answer.get("succeeded").and_then(Value::as_bool) == Some(true);
-    session.out.line(format!(
+    let printed = print_txn(&mut session.out, &answer, held).and_then(|()| session.out.flush());
+    if held || has_failure {
+        return printed;
+    }
+    // This comes before an error of the output, because a closed pipe gives the exit code 0.
+    let message =
+        r#"a compare failed, and nothing was written: to accept that, add "failure": [] to the file"#;
+    Err(CliError::request("condition_failed", message))
+}
+
+fn print_txn(out: &mut Out, answer: &Value, held: bool) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.json(answer);
+    }
+    out.line(format!(
         "revision {}: {}",
         plain(answer.get("revision")),
         if held { "succeeded" } else { "a compare failed" }
@@ -198,7 +220,7 @@ pub(crate) async fn txn(session: &mut Session, args: &TxnArgs) -> Result<(), Cli
     results
         .into_iter()
         .flatten()
-        .try_for_each(|result| session.out.json(result))
+        .try_for_each(|result| out.json(result))
 }
 
 impl ConditionArgs {
