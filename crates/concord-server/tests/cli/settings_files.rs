@@ -52,6 +52,38 @@ async fn every_format_of_settings_gives_the_same_keys() {
 }
 
 #[tokio::test]
+async fn an_export_with_the_name_of_yaml_is_told_from_settings_with_its_fields() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let folder = tempfile::tempdir().unwrap();
+    let first_write = |text: &str| {
+        let file = saved(folder.path(), "one.yaml", text);
+        let listed = ok(node, &["import", &file, "--to-prefix", "new/", "--dry-run"]);
+        listed.lines().next().unwrap().to_owned()
+    };
+    let long = "é".repeat(2_000);
+    for options in [
+        &["1"][..],
+        &["1", "--binary"],
+        &["1", "--ttl", "1h"],
+        &[r#"{"a":1}"#, "--json"],
+        &[long.as_str()],
+    ] {
+        ok(node, &[&["put", "a"], options].concat());
+        assert_eq!(first_write(&ok(node, &["export"])), "create new/a");
+    }
+    for settings in [
+        r#"{"format": "text", "level": "info"}"#,
+        r#"{"format": "pem", "key": "a", "value": "b"}"#,
+        r#"{"format": "text", "key": "a"}"#,
+        r#"{"format": "text", "key": "a", "value": "b", "level": 1}"#,
+        r#"{"format": "text", "key": "a", value: b}"#,
+    ] {
+        assert_eq!(first_write(settings), "create new/format");
+    }
+}
+
+#[tokio::test]
 async fn an_import_has_one_note_on_keys_that_mirror_cannot_write_as_the_file_has_them() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];

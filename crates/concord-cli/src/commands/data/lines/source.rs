@@ -6,6 +6,7 @@ use std::path::Path;
 
 use clap::ValueEnum as _;
 use concord_input::text::{self, TextReader};
+use serde_json::{Deserializer, Map, Value};
 
 use super::cost::{self, Cost};
 use super::csv::{self, Table};
@@ -21,6 +22,17 @@ use crate::output::note;
 
 /// How much of a file is read to see whether it is JSON in spite of its name.
 const SAMPLE_BYTES: u64 = 1 << 10;
+
+/// The fields that a record of an export can have.
+const EXPORTED_FIELDS: [&str; 7] = [
+    "expires_at",
+    "format",
+    "key",
+    "key_base64",
+    "lease",
+    "ttl_ms",
+    "value",
+];
 
 const PROPERTIES_NOTE: &str = "Java may read this value differently: `--format properties` follows its rules";
 const CUT_LINE: &str =
@@ -258,9 +270,39 @@ fn has_records(head: &[u8], named: InputFormat) -> bool {
         .collect();
     match marks.as_slice() {
         // Only YAML can also start with a brace.
-        [b'{', rest @ ..] => named != InputFormat::Yaml || rest.starts_with(b"\"key\":"),
+        [b'{', rest @ ..] => {
+            named != InputFormat::Yaml || rest.starts_with(b"\"key\":") || is_export(&head, rest)
+        }
         [b'[', b'{' | b']', ..] => true,
         _ => false,
+    }
+}
+
+/// Returns whether a sample begins with a record of an export. `marks` is the same without its first brace and white space.
+///
+/// Settings can have a first name such as `format` too, so all of the record that the sample shows must fit.
+fn is_export(head: &[u8], marks: &[u8]) -> bool {
+    let mut fields = marks
+        .split(|byte| *byte == b',')
+        .skip_while(|field| field.starts_with(b"\"expires_at\":"));
+    let format = fields.next().and_then(|field| field.strip_prefix(b"\"format\":"));
+    if !matches!(format, Some(b"\"text\"" | b"\"binary\"" | b"\"document\"")) {
+        return false;
+    }
+    let key = fields.next().unwrap_or_default();
+    if !key.starts_with(b"\"key\":\"") && !key.starts_with(b"\"key_base64\":\"") {
+        return false;
+    }
+    match Deserializer::from_slice(head)
+        .into_iter::<Map<String, Value>>()
+        .next()
+    {
+        Some(Ok(record)) => {
+            record.contains_key("value") && record.keys().all(|name| EXPORTED_FIELDS.contains(&name.as_str()))
+        }
+        // The record is longer than the sample.
+        Some(Err(error)) => error.is_eof(),
+        None => false,
     }
 }
 
