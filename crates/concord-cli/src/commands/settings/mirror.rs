@@ -6,6 +6,7 @@
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::path::Path;
 use std::time::Duration;
 
 use concord_kv::{Concord, Revision, Watcher};
@@ -18,7 +19,9 @@ use super::format::Format;
 use super::reload::Reload;
 use super::source::{self, Snapshot};
 use super::{file, setting};
-use crate::args::{ClientArgs, MirrorArgs};
+use crate::args::MirrorArgs;
+use crate::commands::data::rate::{Retry, random_part};
+use crate::commands::data::rights;
 use crate::error::{CliError, Exit};
 use crate::input;
 use crate::os::{Signal, Signals};
@@ -34,11 +37,7 @@ const UPDATE_PAUSE_MAX: Duration = Duration::from_secs(1);
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// `concord mirror`
-pub(crate) async fn mirror(
-    session: &Session,
-    args: &MirrorArgs,
-    client: &ClientArgs,
-) -> Result<(), CliError> {
+pub(crate) async fn mirror(session: &Session, args: &MirrorArgs) -> Result<(), CliError> {
     source::check_prefixes(&args.keys.prefixes)?;
     let changed = Notify::new();
     let mut mirror = Mirror {
@@ -55,7 +54,7 @@ pub(crate) async fn mirror(
     let work = async {
         match args.once {
             true => once(&mut mirror, &session.db, reload.as_mut()).await,
-            false => Err(continually(&mut mirror, session, client, reload.as_mut()).await),
+            false => Err(continually(&mut mirror, session, reload.as_mut()).await),
         }
     };
     let outcome = tokio::select! {
@@ -87,7 +86,7 @@ async fn once(
     db: &Concord,
     reload: Option<&mut Reload<'_>>,
 ) -> Result<(), CliError> {
-    let snapshot = source::read(db, &mirror.args.keys.prefixes).await?;
+    let snapshot = source::read(db, &mirror.args.keys.prefixes, Retry::in_total(db)).await?;
     let revision = snapshot.revision;
     let text = mirror.text_of(snapshot)?;
     mirror.write(&text, revision)?;
@@ -101,7 +100,6 @@ async fn once(
 async fn continually(
     mirror: &mut Mirror<'_>,
     session: &Session,
-    client: &ClientArgs,
     reload: Option<&mut Reload<'_>>,
 ) -> CliError {
     let changed = mirror.changed;
@@ -117,7 +115,7 @@ async fn continually(
         _ = session.db.stopped(), if session.directory.is_some() => {
             CliError::request("shutting_down", "the store of the directory has stopped")
         }
-        error = mirror.keep_current(session.db.clone(), client) => error,
+        error = mirror.keep_current(session.db.clone(), session.token_file.as_deref()) => error,
         never = commands => match never {},
     }
 }
@@ -139,7 +137,7 @@ struct Mirror<'a> {
 
 impl Mirror<'_> {
     /// Follows the prefixes through all failures. Returns only if the file cannot be written at the start.
-    async fn keep_current(&mut self, mut db: Concord, client: &ClientArgs) -> CliError {
+    async fn keep_current(&mut self, mut db: Concord, token_file: Option<&Path>) -> CliError {
         loop {
             let began = Instant::now();
             match self.follow(&db).await {
@@ -148,7 +146,7 @@ impl Mirror<'_> {
                 Err(error) => {
                     self.report(&error);
                     if Exit::of(error.code()) == Exit::Denied {
-                        db = with_present_token(db, client);
+                        db = with_present_token(db, token_file);
                     }
                 }
             }
@@ -156,7 +154,8 @@ impl Mirror<'_> {
             if began.elapsed() > RETRY_PAUSE_MAX {
                 self.retry_pause = RETRY_PAUSE_MIN;
             }
-            sleep(self.retry_pause).await;
+            // The mirrors of a fleet fail together, and must not return together.
+            sleep(self.retry_pause / 2 + random_part(self.retry_pause / 2)).await;
             self.retry_pause = RETRY_PAUSE_MAX.min(self.retry_pause * 2);
         }
     }
@@ -165,15 +164,16 @@ impl Mirror<'_> {
     async fn follow(&mut self, db: &Concord) -> Result<(), CliError> {
         let args = self.args;
         let prefixes = &args.keys.prefixes;
+        let retry = Retry::per_request(db);
         // The refusal of a watch would not name the prefix.
-        source::check_rights(db, prefixes).await?;
+        rights::check_whole(db, prefixes, retry).await?;
         let mut watchers = SelectAll::new();
         for prefix in prefixes {
-            watchers.push(db.watch().prefix(prefix).whole().await?);
+            watchers.push(retry.send(|| db.watch().prefix(prefix).whole()).await?);
         }
         loop {
             let began = Instant::now();
-            let snapshot = source::read(db, prefixes).await?;
+            let snapshot = source::read(db, prefixes, retry).await?;
             let revision = snapshot.revision;
             match self.text_of(snapshot) {
                 Ok(text) => self.write(&text, revision)?,
@@ -220,10 +220,11 @@ impl Mirror<'_> {
 
     /// Prints a problem, unless the last note has said the same a short time ago.
     fn report(&mut self, error: &CliError) {
-        let cause = match Exit::of(error.code()) == Exit::Unavailable {
-            // The message of an outage changes with each attempt.
-            true => "outage".to_owned(),
-            false => error.to_string(),
+        // The messages of an outage and of a rate change with each attempt.
+        let cause = match error.code() {
+            code if Exit::of(code) == Exit::Unavailable => "outage".to_owned(),
+            code @ "rate_limited" => code.to_owned(),
+            _ => error.to_string(),
         };
         if let Some((last, noted_at)) = &self.problem
             && *last == cause
@@ -251,14 +252,11 @@ async fn changes_after(watchers: &mut SelectAll<Watcher>, revision: Revision) ->
 }
 
 /// Reads the token file again. The client itself does so only for an invalid token, and not for a data directory.
-fn with_present_token(db: Concord, client: &ClientArgs) -> Concord {
+fn with_present_token(db: Concord, token_file: Option<&Path>) -> Concord {
     // A pipe can be read only once.
-    let Some(path) = client.token_file.as_deref().filter(|path| path.is_file()) else {
+    let Some(path) = token_file.filter(|path| path.is_file()) else {
         return db;
     };
-    if client.login.user.is_some() {
-        return db;
-    }
     match input::token(Some(path)) {
         Ok(Some(token)) => db.as_principal(&token),
         // The file may be in the middle of its replacement.

@@ -8,7 +8,6 @@ use std::pin::pin;
 use concord_core::plural::counted;
 use concord_kv::Concord;
 use concord_kv::lease::LeaseId;
-use concord_kv::read::Scan;
 use concord_remote::api::{Format, KeyBody, TtlBody, ValueBody};
 use futures::TryStreamExt as _;
 use serde::Serialize;
@@ -16,8 +15,10 @@ use serde_json::Value;
 
 use self::stream::{Direct, Stream};
 use crate::args::ExportArgs;
+use crate::commands::data::prefix::check_no_pattern;
+use crate::commands::data::rate::Retry;
 use crate::commands::data::rights;
-use crate::commands::options::{self, Given as _};
+use crate::commands::options;
 use crate::error::{CliError, Exit};
 use crate::os;
 use crate::output::{is_watched, output_error};
@@ -80,14 +81,15 @@ async fn read(
 ) -> Result<u64, CliError> {
     let given = args.prefix.as_deref().or(args.positional.as_deref());
     let prefix = rights::readable(db, given.unwrap_or_default(), args.partial).await?;
-    let revision = options::revision_at(db, args.revision, args.at).await?;
-    let scan = db.scan().prefix(&prefix).given(revision, Scan::revision);
-    let mut pages = pin!(scan.pages());
+    let retry = Retry::per_request(db);
+    let revision = retry
+        .send(|| options::revision_at(db, args.revision, args.at))
+        .await?;
+    let mut pages = pin!(retry.pages(db.scan().prefix(&prefix), revision));
     let mut left_out = 0_u64;
+    let mut has_keys = false;
     while let Some(page) = pages.try_next().await? {
-        if page.records.is_empty() {
-            options::note_star(given);
-        }
+        has_keys |= !page.records.is_empty();
         for record in &page.records {
             if record.lease.is_some() && !args.with_leases {
                 left_out += 1;
@@ -106,6 +108,9 @@ async fn read(
             });
             print(&exported.map_err(|error| CliError::request("corrupt", error.to_string()))?)?;
         }
+    }
+    if !has_keys {
+        check_no_pattern(&prefix)?;
     }
     // Each page is filtered by the rights of its moment, and the token may have lost some.
     rights::readable(db, &prefix, args.partial).await?;

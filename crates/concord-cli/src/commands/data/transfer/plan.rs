@@ -12,6 +12,7 @@ use super::hash::{Hasher, PlanHash};
 use crate::args::ImportArgs;
 use crate::commands::data::compare::{self, Entries, Entry, Pair, Pairs, Sorter};
 use crate::commands::data::lines::Selection;
+use crate::commands::data::rate::Retry;
 use crate::commands::data::rights;
 use crate::error::CliError;
 
@@ -130,7 +131,7 @@ pub(super) struct Planner<'a> {
     /// `None` if the import has no prefix and does not prune. Only the keys of the input count then.
     pub(super) prefix: Option<String>,
     /// `--prune` deletes no key that was written after this revision.
-    prunes_upto: u64,
+    pub(super) prunes_upto: u64,
 }
 
 impl<'a> Planner<'a> {
@@ -147,14 +148,8 @@ impl<'a> Planner<'a> {
         let prefix = rights::prunable(db, given).await?;
         // Nobody has reviewed the deletes of this import, so it spares what others write while it runs.
         if !args.dry_run && args.confirm.is_none() {
-            planner.prunes_upto = db
-                .scan()
-                .prefix(&prefix)
-                .keys_only()
-                .limit(1)
-                .await?
-                .revision
-                .get();
+            let scan = || db.scan().prefix(&prefix).keys_only().limit(1);
+            planner.prunes_upto = Retry::per_request(db).send(scan).await?.revision.get();
         }
         planner.prefix = Some(prefix);
         Ok(planner)
@@ -184,9 +179,14 @@ impl<'a> Planner<'a> {
             let (action, entry) = match pair {
                 Pair::New(new) => (Action::Create, Entry { revision: 0, ..new }),
                 Pair::Old(old) => (self.decide_absent(&old), old),
-                Pair::Both(old, new) => {
-                    let revision = old.revision;
-                    (self.decide_both(&old, &new), Entry { revision, ..new })
+                Pair::Both(old, mut new) => {
+                    let action = self.decide_both(&old, &new);
+                    // Equal documents can have different bytes, and a compare of the value needs the stored ones.
+                    if action == Action::Equal && new.value != old.value {
+                        new.value = old.value;
+                    }
+                    new.revision = old.revision;
+                    (action, new)
                 }
             };
             counts.add(action, &entry);
@@ -213,7 +213,7 @@ impl<'a> Planner<'a> {
             Some(end) if !has_other_keys => db.scan().between(range.start(), end),
             Some(_) | None => db.scan(),
         };
-        compare::of_scan(scan, Selection::default())
+        compare::of_scan(Retry::per_request(db).pages(scan, None), Selection::default())
     }
 
     fn decide_both(&self, old: &Entry, new: &Entry) -> Action {
