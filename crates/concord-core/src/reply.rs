@@ -572,6 +572,12 @@ pub enum InvalidRequestReason {
     /// The store already has the maximum number of indexes.
     #[error("limit of {} indexes is reached", crate::limits::INDEXES_MAX)]
     TooManyIndexes,
+    /// A reindex would empty a complete unique index that has the rules of an earlier machine version.
+    #[error(
+        "this unique index would accept duplicates while it is rebuilt: create one with another name, and drop this one when \
+         that is ready"
+    )]
+    OutdatedUniqueIndex,
 }
 
 impl From<InvalidValue> for Rejection {

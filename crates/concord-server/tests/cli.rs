@@ -578,7 +578,12 @@ async fn indexes_are_made_shown_and_asked() {
     }
     let made = ok(node, &["index", "create", "n", "$.n", "--prefix", "u:", "--wait"]);
     assert!(made.contains("ready") && made.contains("$.n"), "{made}");
-    ok(node, &["index", "create", "t", "$.t[*]", "--unique"]);
+    for words in [
+        &["index", "create", "t", "$.t[*]", "--unique"][..],
+        &["index", "reindex", "t"],
+    ] {
+        assert_eq!(run(node, words).status.code(), Some(5), "{words:?}");
+    }
     assert_eq!(ok(node, &["index", "lookup", "n", "--keys-only"]), "u:2\nu:1\n");
     assert_eq!(ok(node, &["index", "lookup", "n", "2", "--keys-only"]), "u:1\n");
     assert_eq!(

@@ -28,11 +28,11 @@ pub(crate) enum IndexCommand {
     },
     /// Find records by a value or a range of values, in order.
     Lookup(LookupArgs),
-    /// Rebuild an index from all records.
+    /// Rebuild an index from all records. A unique index that is ready is never emptied.
     Reindex {
         /// The name of the index.
         name: String,
-        /// Wait until the index is complete.
+        /// Wait until the index is complete. The command always waits for a unique index.
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
@@ -52,7 +52,7 @@ pub(crate) struct CreateIndexArgs {
     /// Only index keys with this prefix.
     #[arg(long)]
     pub(crate) prefix: Option<String>,
-    /// Reject writes that would give two records the same value.
+    /// Reject writes that would give two records the same value. Without --no-fill, this implies --wait.
     #[arg(long)]
     pub(crate) unique: bool,
     /// Also index text values that contain JSON, as clients of etcd write them.

@@ -67,6 +67,11 @@ impl Store {
         if self.keeps_index(name) {
             return Ok(self.index_changed());
         }
+        let found = self.state.indexes.get(place);
+        if found.is_some_and(|index| self.must_stay_complete(index)) {
+            let reason = InvalidRequestReason::OutdatedUniqueIndex;
+            return Err(Rejection::InvalidRequest { reason });
+        }
         let (since, machine) = (self.state.revision, self.state.version.version);
         if let Some(index) = Arc::make_mut(&mut self.state.indexes).get_mut(place) {
             *index = Index::new(Arc::clone(&index.definition), since, true, machine);
@@ -83,8 +88,17 @@ impl Store {
             && index.is_some_and(|index| {
                 let bytes = counted(index.entries.bytes(), index.entries.len());
                 let is_current = index.is_exact && !index.is_outdated(self.state.arithmetic());
-                is_current && index.fill == Fill::Complete && self.room_bytes() <= bytes
+                let is_at_risk = self.must_stay_complete(index) || self.room_bytes() <= bytes;
+                is_current && index.fill == Fill::Complete && is_at_risk
             })
+    }
+
+    /// Returns whether a reindex must not empty this index. A unique index would accept duplicates until it is complete
+    /// again, fail on them, and then reject nothing.
+    fn must_stay_complete(&self, index: &Index) -> bool {
+        self.state.version.version >= MachineVersion::ELEVENTH
+            && index.definition.is_unique()
+            && index.fill == Fill::Complete
     }
 
     fn index_changed(&self) -> Reply {

@@ -202,7 +202,8 @@ impl<'a> EnsureIndex<'a> {
             tracing::warn!(
                 index = self.name,
                 records,
-                "lookups in the index omit values of large records; reindex it"
+                "lookups in the index omit values of large records; reindex it, or if it is unique, ensure an index \
+                 with a new name, then drop this one"
             );
         }
     }

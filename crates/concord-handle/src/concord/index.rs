@@ -84,9 +84,12 @@ impl Concord {
 
     /// Clears an index and builds it again, on all nodes. Lookups fail until the index is complete.
     ///
+    /// From machine version 11 on, a unique index that is ready stays as it is, because it would accept duplicates meanwhile.
+    ///
     /// # Errors
     ///
-    /// Those of [`Concord::drop_index`].
+    /// `invalid_request` if such an index has the rules of an earlier version: create one with another name, and then drop
+    /// it. Otherwise those of [`Concord::drop_index`].
     pub fn reindex(&self, name: impl AsRef<str>) -> Write<'_, Reindex> {
         self.draft(Reindex { name: name_of(name) })
     }

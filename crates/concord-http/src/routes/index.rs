@@ -140,7 +140,7 @@ pub(crate) async fn drop_index(
     changed(revision)
 }
 
-/// Empties an index and fills it again.
+/// Empties an index and fills it again. A unique index that is ready is never emptied.
 #[utoipa::path(
     post, path = "/api/v1/indexes/{name}/reindex", tag = "indexes",
     params(("name" = String, Path, description = "The index"), WriteParams, IdempotencyParams),

@@ -34,10 +34,12 @@ pub(crate) async fn run(
                 .flag(args.unique, Write::unique)
                 .flag(args.parse_json, Write::json)
                 .flag(args.no_fill, Write::without_existing);
+            // A unique index that fails rejects nothing, so the command must not report a success before it is complete.
+            let waits = args.wait || (args.unique && !args.no_fill);
             (
                 args.idempotency.of(create).await?,
                 "created",
-                args.wait.then_some(&args.name),
+                waits.then_some(&args.name),
             )
         }
         IndexCommand::Drop {
@@ -48,11 +50,14 @@ pub(crate) async fn run(
             wait,
             idempotency,
             ..
-        } => (
-            idempotency.of(db.reindex(name)).await?,
-            "is being filled",
-            wait.then_some(name),
-        ),
+        } => {
+            let waits = *wait || db.index(name).await?.data.definition.is_unique();
+            (
+                idempotency.of(db.reindex(name)).await?,
+                "is being filled",
+                waits.then_some(name),
+            )
+        }
         IndexCommand::List(_) => {
             let all = db.indexes().await?;
             let bodies: Vec<_> = all.iter().map(IndexBody::new).collect();

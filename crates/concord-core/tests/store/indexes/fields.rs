@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use concord_core::index::{IndexField, IndexStatus, literal_of_bytes, tuple};
+use concord_core::reply::InvalidRequestReason;
 
 use super::*;
 
@@ -254,5 +255,33 @@ fn conditions_skip_a_byte_order_mark_from_version_6_on() {
                 "{command:?}"
             );
         }
+    }
+}
+
+#[test]
+fn a_reindex_never_empties_a_complete_unique_index_from_version_11_on() {
+    let refused = Reply::Rejected(Rejection::InvalidRequest {
+        reason: InvalidRequestReason::OutdatedUniqueIndex,
+    });
+    for (built, present, is_refused) in [
+        (MachineVersion::SIXTH, MachineVersion::TENTH, false),
+        (MachineVersion::SIXTH, MachineVersion::ELEVENTH, false),
+        (MachineVersion::FIFTH, MachineVersion::ELEVENTH, true),
+    ] {
+        let mut log = at(built);
+        log.run(index(&["ids"], true));
+        for number in 0..3 * INDEX_FILL_KEYS_PER_BATCH {
+            log.put(&format!("k{number:06}"), "no JSON");
+        }
+        log.put("last", &ids(1));
+        log.bytes(vec![Store::raise(present).unwrap()]);
+        assert_eq!(
+            log.run(Command::Reindex { name: name("i") }) == refused,
+            is_refused
+        );
+        assert_eq!(
+            violates(&log.put("duplicate", &ids(1))),
+            present == MachineVersion::ELEVENTH
+        );
     }
 }

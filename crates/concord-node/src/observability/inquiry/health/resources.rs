@@ -16,6 +16,9 @@ const MEMORY_DEGRADED_PERCENT: u64 = 90;
 const DISK_FREE_BYTES_MIN: u64 = 4 << 20;
 /// How many failed indexes get a finding of their own.
 const INDEXES_NAMED_MAX: usize = 16;
+/// The advice for a unique index with old rules, which would accept duplicates during a reindex.
+const REPLACE_INDEX: &str =
+    "create the same index with another name, and drop the old one when that is ready";
 
 impl Cluster {
     pub(super) fn memory(&self, check: &mut Check) {
@@ -194,7 +197,9 @@ impl Cluster {
             check.add(
                 Warning,
                 message,
-                "find them with `concord index list`, and run `concord index reindex`",
+                &format!(
+                    "find them with `concord index list`, and run `concord index reindex`; for a unique one, {REPLACE_INDEX}"
+                ),
             );
         }
         self.old_arithmetic(check);
@@ -210,14 +215,19 @@ impl Cluster {
             let message = format!(
                 "the index {name} omits records whose arithmetic mixes integers and fractions, so queries do not use it"
             );
-            check.add(Warning, message, &format!("run `concord index reindex {name}`"));
+            let mut indexes = self.indexes.iter().flatten();
+            let advice = match indexes.any(|it| it.definition.name() == name && it.definition.is_unique()) {
+                true => REPLACE_INDEX.to_owned(),
+                false => format!("run `concord index reindex {name}`"),
+            };
+            check.add(Warning, message, &advice);
         }
         if let unnamed @ 1.. = outdated.count() {
             let message = format!("indexes with old arithmetic that are not named here: {unnamed}");
             check.add(
                 Warning,
                 message,
-                "run `concord health` as an administrator, and rebuild those that it names",
+                "run `concord health` as an administrator, and follow its advice for each",
             );
         }
     }
