@@ -76,6 +76,31 @@ async fn i34_no_takeover_and_no_start_with_defaults_ends_a_declaration() {
 }
 
 #[tokio::test]
+async fn i34_a_start_with_only_a_capacity_uses_it_and_continues_the_safeguards() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path();
+    let write = async |config: Config, key: &str, is_large: bool| {
+        let db = Concord::open(config).await.unwrap();
+        db.put(key, 1).await.unwrap();
+        let limit = || db.statistics().unwrap().size.limit_bytes;
+        let is_expected = |bytes: &u64| (*bytes > 128 << 20) == is_large;
+        eventually(key, async || limit().filter(is_expected)).await;
+        db.shutdown().await.unwrap();
+    };
+    let small = || Config::at(dir).memory_bytes(256 << 20);
+    write(small().audit(AuditConfig::new()), "own", false).await;
+    write(Config::at(dir).memory_bytes(512 << 20), "raised", true).await;
+    write(Config::at(dir), "defaults", true).await;
+    write(small(), "lowered", false).await;
+    write(small().declared(), "ended", false).await;
+    let lines = ok(dir, "audit export");
+    assert_eq!(
+        ["raised", "defaults", "lowered", "ended"].map(|key| lines.contains(key)),
+        [true, true, true, false]
+    );
+}
+
+#[tokio::test]
 async fn i34_a_member_takes_an_unused_store_over_and_refuses_a_used_one() {
     let root = tempfile::tempdir().unwrap();
     let (address, secret) = (

@@ -130,19 +130,21 @@ impl Keeper {
     /// Returns the program of the directory from this start on. `own` are the needs of this node.
     fn program_with(&self, mut own: Needs, config: &Config, found: &Found) -> Needs {
         let declared = Declarations::of(&self.data_dir, found, config.settings_file.as_deref());
-        match (
-            config.run_mode.record == RecordUse::Continues,
-            declared.first(),
-            found.needs(),
-        ) {
-            (true, Some(program), _) => own = own.continuing(program, &self.data_dir),
-            (false, _, Some(program)) => {
+        match (config.run_mode.record, declared.first(), found.needs()) {
+            (RecordUse::Continues, Some(program), _) => own = own.continuing(program, &self.data_dir),
+            (RecordUse::ReplacesCapacity, Some(program), _) => {
+                let memory_bytes = own.memory_bytes;
+                own = own.continuing(program, &self.data_dir);
+                own.memory_bytes = memory_bytes;
+            }
+            (RecordUse::Replaces | RecordUse::Keeps, _, Some(program)) => {
                 warn_of_dropped(&program.dropped_by(&own));
                 if config.run_mode.keeps_capacity {
                     own.memory_bytes = program.memory_bytes;
                 }
             }
-            (true, None, _) | (false, _, None) => {}
+            (RecordUse::Continues | RecordUse::ReplacesCapacity, None, _)
+            | (RecordUse::Replaces | RecordUse::Keeps, _, None) => {}
         }
         own.measure_unused(&self.data_dir);
         // A command recognizes the folder of an application by this backup. The server keeps its own folder.

@@ -3,6 +3,7 @@
 //! | process | its settings | continues |
 //! | --- | --- | --- |
 //! | a program with a declaration | its own | the audit log and the backups of `concord.toml`, if it has none |
+//! | a program that declares only a capacity | its own | the audit log and the backups that the directory declares |
 //! | a program with defaults, a guest | its own | all that the directory declares |
 //! | the server with `concord.toml` | that file | the audit log and the backups of another program, if it has none |
 //! | a command, a stand-in | only secrets, memory and timeout | all that the directory declares |
@@ -34,6 +35,8 @@ enum Source {
     OtherProgram,
     /// No declaration is recorded, so only the folders show what the last program had.
     Folders,
+    /// The process states only a capacity. It continues the audit log and the backups of this declaration.
+    Safeguards(Box<Needs>),
     /// The process continues this declaration, and `concord.toml` after it.
     Declaration(Box<Needs>),
     /// The process stands in, and takes all settings from the directory.
@@ -72,7 +75,7 @@ impl Survey {
         let source = self.source(own);
         let record = record_with(role, &source);
         self.add_settings(source, own);
-        let is_program = record == RecordUse::Replaces;
+        let is_program = matches!(record, RecordUse::Replaces | RecordUse::ReplacesCapacity);
         // A server that stands in keeps the machine version, because the application may have an older release.
         if role.is_server() && !is_program && self.declared.other_program().is_some() {
             self.config.keeps_machine_version = true;
@@ -114,13 +117,22 @@ impl Survey {
         if own.is_of_file() {
             return Source::Nothing;
         }
-        if own.declares() {
+        if own.replaces_safeguards() {
             return Source::File;
         }
-        match self.continued_by_defaults() {
-            Some(needs) => Source::Declaration(Box::new(needs)),
-            None => Source::File,
+        let Some(needs) = self.continued_by_defaults() else {
+            return Source::File;
+        };
+        if !own.declares() {
+            return Source::Declaration(Box::new(needs));
         }
+        // The record also has what the last start took from `concord.toml`. The file comes first if it turns nothing off, so
+        // that an edit of it applies.
+        let of_file = self.declared.of_file();
+        if of_file.is_some_and(|file| needs.dropped_by(file).is_empty()) {
+            return Source::File;
+        }
+        Source::Safeguards(Box::new(needs))
     }
 
     fn is_first_to_declare(&self, own: &Config) -> bool {
@@ -145,6 +157,10 @@ impl Survey {
             Source::File => self.add_file(&secrets),
             Source::OtherProgram => self.add_other_program(&secrets),
             Source::Folders => self.follow_folders(own),
+            Source::Safeguards(needs) => {
+                self.add_lacking(&needs, &secrets);
+                self.add_file(&secrets);
+            }
             Source::Declaration(needs) => {
                 self.follow_record(&needs, &secrets);
                 self.add_file(&secrets);
@@ -314,6 +330,7 @@ fn record_with(role: Role, source: &Source) -> RecordUse {
     match source {
         // A process that continues no declaration is the program. That includes a guest that has found no record.
         Source::Nothing | Source::File | Source::Folders => RecordUse::Replaces,
+        Source::Safeguards(_) => RecordUse::ReplacesCapacity,
         Source::Declaration(_) => RecordUse::Continues,
         Source::Directory => RecordUse::Keeps,
         Source::OtherProgram if role.stands_in() => RecordUse::Keeps,
