@@ -47,6 +47,7 @@ pub(crate) mod text_times;
 mod changes;
 mod subscription;
 mod undo;
+mod unfinished;
 mod watch;
 mod watcher;
 

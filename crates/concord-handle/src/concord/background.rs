@@ -41,6 +41,7 @@ pub(super) struct Background {
     reservations: Reservations,
     chains: Chains,
     pub(super) table_indexes: super::table_indexes::TableIndexes,
+    pub(super) unfinished: super::unfinished::Unfinished,
     /// The number of ids that the handle has made for jobs.
     pub(super) job_ids: std::sync::atomic::AtomicU64,
     pub(super) clock: super::clock::LeaderClock,

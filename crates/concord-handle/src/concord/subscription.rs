@@ -81,14 +81,19 @@ impl Concord {
     /// up to which the subscription is then acknowledged. A revision that is lower than the stored one changes
     /// nothing.
     ///
+    /// If a consumer of this handle or of a clone has so far received only a part of `revision`, this acknowledges the
+    /// revisions before it. So a program can acknowledge each batch or event before it takes the next one.
+    ///
     /// # Errors
     ///
     /// `not_found`; `future_revision`; otherwise those of [`Concord::put`].
     pub fn ack(&self, name: impl AsRef<str>, revision: Revision) -> Write<'_, AckSubscription> {
-        self.draft(AckSubscription {
-            name: name_of(name),
-            revision,
-        })
+        let name = name_of(name);
+        let revision = match &name {
+            Ok(name) => self.background().unfinished.acknowledgeable(name, revision),
+            Err(_) => revision,
+        };
+        self.draft(AckSubscription { name, revision })
     }
 
     /// Moves a subscription to the current revision, or to [`Write::from_revision`]. Use this if compaction has

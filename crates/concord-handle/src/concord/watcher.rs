@@ -12,6 +12,7 @@ use futures::Stream;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
 use super::operation::Operation;
+use super::unfinished::Deliveries;
 use super::{Concord, by_backend};
 use crate::error::Error;
 
@@ -49,7 +50,7 @@ concord_core::wire_enums! {
 /// A stream of [`WatchBatch`]es, which ends after its first error. It holds at most one page of events, however far
 /// behind it is. Dropping one of its futures loses no events. If its server fails, the watcher of a remote handle
 /// continues on another one, and waits while none answers.
-pub struct Watcher(Open);
+pub struct Watcher(Open, Option<Deliveries>);
 
 #[cfg_attr(
     feature = "embedded",
@@ -79,10 +80,15 @@ impl Watcher {
         request: WatchRequest,
     ) -> Operation<'_, Result<Self, Error>> {
         Operation::waiting(async move {
-            Ok(Self(by_backend! { concord.answering(),
+            let deliveries = match &request.source {
+                Source::Subscription(name) => Some(concord.background().unfinished.deliveries(name.clone())),
+                Source::Keys { .. } => None,
+            };
+            let open = by_backend! { concord.answering(),
                 local => Open::Local(local.watch(plan, request).await?),
                 remote => Open::Remote(remote.watch(plan, request).await?),
-            }))
+            };
+            Ok(Self(open, deliveries))
         })
     }
 
@@ -109,8 +115,19 @@ impl Watcher {
 
     /// Converts the watcher to a stream of single events, without progress notifications.
     pub fn events(self) -> impl Stream<Item = Result<WatchEvent, Error>> + Send {
-        self.map_ok(|batch| stream::iter(batch.events.into_iter().map(Ok)))
-            .try_flatten()
+        let deliveries = self.1.clone();
+        let split = move |batch: WatchBatch| {
+            let deliveries = deliveries.clone();
+            // The program has a revision only with its last event.
+            let last = batch.is_complete().then_some(batch.events.len());
+            stream::iter((1..).zip(batch.events).map(move |(number, event)| {
+                if let Some(deliveries) = &deliveries {
+                    deliveries.note(event.revision, last == Some(number));
+                }
+                Ok(event)
+            }))
+        };
+        self.map_ok(split).try_flatten()
     }
 }
 
@@ -137,6 +154,8 @@ impl Watcher {
     }
 
     pub fn send_to_client(&mut self) {
+        // All clients of an interface share its handle, which cannot know what each of them has processed.
+        self.1 = None;
         match &mut self.0 {
             Open::Local(watcher) => watcher.send_to_client(),
             Open::Remote(_) => {}
@@ -166,7 +185,11 @@ impl Stream for Watcher {
     type Item = Result<WatchBatch, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        either!(&mut self.0, watcher => watcher.poll_next_unpin(context))
+        let polled = either!(&mut self.0, watcher => watcher.poll_next_unpin(context));
+        if let (Poll::Ready(Some(Ok(batch))), Some(deliveries)) = (&polled, &self.1) {
+            deliveries.note(batch.revision, batch.is_complete());
+        }
+        polled
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures::StreamExt as _;
+
 use super::link::{PATIENCE, open, remote};
 use crate::testing::Cluster;
 use crate::watch::Position;
@@ -96,4 +98,34 @@ async fn a_consumer_that_may_only_read_moves_nothing() {
     put(&db, "other").await;
     assert_eq!(db.subscription("s").await.unwrap().acked, began);
     db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_revision_is_acknowledged_only_with_its_last_batch_or_event() {
+    for connect in [Concord::clone, remote] {
+        let node = open().await;
+        let db = connect(&node);
+        create(&db).await;
+        let orders = |numbers: std::ops::Range<usize>| numbers.map(|number| (format!("order/{number}"), "x"));
+        for numbers in [0..500, 500..1_000, 1_000..1_001] {
+            db.put_many(orders(numbers)).await.unwrap();
+        }
+        let split = db.txn().then(crate::txn::prefix("order/").delete());
+        let split = split.await.unwrap().revision;
+        let pair = db.put_many(orders(0..2)).await.unwrap().revision;
+
+        let mut consumer = db.consume("s").after(Position::before(split)).await.unwrap();
+        for is_last in [false, true] {
+            let batch = consumer.next().await.unwrap().unwrap();
+            assert_eq!((batch.revision, batch.is_complete()), (split, is_last));
+            let acked = db.ack("s", batch.revision).await.unwrap().acked;
+            assert_eq!(acked == split, is_last);
+        }
+        let mut events = std::pin::pin!(consumer.events());
+        for expected in [split, pair] {
+            let event = events.next().await.unwrap().unwrap();
+            assert_eq!(db.ack("s", event.revision).await.unwrap().acked, expected);
+        }
+        node.shutdown().await.unwrap();
+    }
 }
