@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, geteuid, getsid, kill_process, kill_process_group};
 
 use super::recipes::{Running, shown};
+use super::registrations::{SERVER, lifetime_variable, server_program};
 use super::{fails, ok, top};
 use crate::process::{Cluster, Node, concord, eventually, retry, run_with_input};
 
@@ -291,7 +292,7 @@ async fn a_full_store_names_the_ttl_that_works() {
 }
 
 #[tokio::test]
-async fn a_signal_reaches_the_whole_job_and_the_lock_outlasts_it() {
+async fn a_signal_passes_through_shells_and_the_lock_outlasts_it() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
     // `timeout` moves its command into another process group.
@@ -308,6 +309,39 @@ async fn a_signal_reaches_the_whole_job_and_the_lock_outlasts_it() {
         assert!(!exists(&worker));
         ok(node, &TRY_LOCK);
     }
+}
+
+#[tokio::test]
+async fn the_workers_of_a_server_get_a_signal_only_if_the_lock_is_lost() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let folder = tempfile::tempdir().unwrap();
+    let server = server_program(folder.path());
+    let words = [
+        "lock", "job", "--ttl", "1h", "--grace", "1m", "--", &server, "-c", SERVER,
+    ];
+    let start = || {
+        let mut held = Running::start_through(&["env", &lifetime_variable()], node, &words);
+        assert_eq!(held.line(), "in");
+        held
+    };
+    let mut held = start();
+    held.signal(Signal::TERM);
+    assert_eq!(held.line(), "server");
+    // The request takes longer than a worker needs to report a signal.
+    fails(node, &TRY_LOCK, 5, "condition_failed");
+    held.write("stop\n");
+    assert_eq!([held.line(), held.line()], ["end", ""]);
+    assert_eq!(held.exit_code().await, Some(0));
+
+    let mut held = start();
+    let key = shown(node, "locks/job").await["holder"]["key"].clone();
+    ok(node, &["delete", key.as_str().unwrap()]);
+    let mut signalled = [held.line(), held.line()];
+    signalled.sort();
+    assert_eq!(signalled, ["server", "worker"]);
+    held.write("stop\n");
+    assert_eq!(held.exit_code().await, Some(3));
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ pub(super) const ECHO: [&str; 4] = ["--", "sh", "-c", "echo in; exec cat"];
 const REGISTER: [&str; 5] = ["registry", "register", "web", "one", "a:1"];
 
 /// A server with a worker. Both report SIGTERM, and the server stops its worker at the next line of its input.
-const SERVER: &str = r#"trap 'echo server' TERM
+pub(super) const SERVER: &str = r#"trap 'echo server' TERM
 sh -c 'trap "echo worker; exit" TERM; echo in; while kill -0 $TEST; do sleep 0.05; done' &
 until read -r line; do [ -z "$ended" ] || break; ended=1; done; kill -KILL $!; echo end"#;
 
@@ -30,7 +30,7 @@ pub(super) fn register(node: &Node, words: &[&str]) -> Running {
 }
 
 /// Lets a script end with the test, even if that fails.
-fn lifetime_variable() -> String {
+pub(super) fn lifetime_variable() -> String {
     format!("TEST={}", std::process::id())
 }
 
@@ -73,7 +73,7 @@ pub(super) async fn stop(mut command: Running) {
 }
 
 /// Returns a program that runs scripts, but does not count as a shell. It stands for a server.
-fn server_program(folder: &Path) -> String {
+pub(super) fn server_program(folder: &Path) -> String {
     let path = folder.join("server");
     std::os::unix::fs::symlink("/bin/sh", &path).unwrap();
     path.to_str().unwrap().to_owned()

@@ -147,7 +147,7 @@ pub(super) struct Held {
 
 impl Holding for Held {
     /// No process may work on without the name.
-    const RECIPIENTS: Recipients = Recipients::All;
+    const LOSS_RECIPIENTS: Recipients = Recipients::All;
 
     fn variables(&self) -> Vec<(String, String)> {
         let kind = if self.is_election { "ELECTION" } else { "LOCK" };

@@ -19,8 +19,8 @@ const GRACE_DEFAULT: Duration = Duration::from_secs(5);
 
 /// What this process holds while a job runs: a lock, a leadership or a registration.
 pub(super) trait Holding {
-    /// The processes that get a signal to end, also at a loss.
-    const RECIPIENTS: Recipients;
+    /// The processes that get SIGTERM at a loss.
+    const LOSS_RECIPIENTS: Recipients;
 
     /// Returns whether a signal asks the job to end. Any other goes only to the command.
     fn ends_job(signal: Signal) -> bool {
@@ -102,8 +102,8 @@ impl<H: Holding> Supervisor<'_, H> {
 
     /// Asks the job to end after a loss. Returns `false` if it must be killed.
     async fn stop(&mut self, job: &mut Job, grace: Duration) -> bool {
-        job.terminate(H::RECIPIENTS);
-        if H::RECIPIENTS != Recipients::All {
+        job.terminate(H::LOSS_RECIPIENTS);
+        if H::LOSS_RECIPIENTS != Recipients::All {
             if timeout(grace, job.exited()).await.is_err() {
                 return false;
             }
@@ -127,7 +127,8 @@ impl<H: Holding> Supervisor<'_, H> {
                 signal = self.signals.next() => if H::ends_job(signal) {
                     stage = Stage::Signalled;
                     self.held.job_ends().await;
-                    job.forward(signal, H::RECIPIENTS).await;
+                    // A server stops its workers itself. `follow_rest` ends those that it leaves behind.
+                    job.forward(signal, Recipients::ThroughShells).await;
                 } else {
                     // Such a signal would kill the processes that do not expect it.
                     job.forward(signal, Recipients::Command).await;

@@ -181,7 +181,7 @@ struct Registered<'a> {
 }
 
 impl Holding for Registered<'_> {
-    const RECIPIENTS: Recipients = Recipients::ThroughShells;
+    const LOSS_RECIPIENTS: Recipients = Recipients::ThroughShells;
 
     fn ends_job(signal: Signal) -> bool {
         let is_reload = signal == Signal::Hangup && HANGUP_MAY_RELOAD;
