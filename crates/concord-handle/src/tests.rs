@@ -14,4 +14,5 @@ mod subscriptions;
 mod tables;
 mod telemetry;
 mod text_times;
+mod undo;
 mod watches;

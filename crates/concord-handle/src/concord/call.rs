@@ -38,6 +38,8 @@ use super::access::{self, Insists, IssuedToken, Narrowed, TokenDetails, TokenReq
 use super::query::Step;
 use super::scan::ScanKind;
 use super::tenants::{Quota, QuotaChange, Tenant};
+#[cfg(feature = "embedded")]
+use super::undo::UndoMode;
 use super::undo::{Point, UndoRequest};
 use super::{
     Concord, HistoryEntries, LeaseInfo, Leased, LookupPage, Operation, Page, SubscriptionInfo, by_backend,
@@ -247,15 +249,15 @@ calls! { local:
     82 Reads removed[plan](range: KeyRange, after: Option<Key>, limit: usize) -> Answer<RemovedPage>
         = later!(local.removed(plan, range, after, limit));
     83 Reads preview_undo[plan](request: UndoRequest) -> Report
-        = later!(local.undo(plan, request, None, false));
+        = later!(local.undo(plan, request, None, UndoMode::Preview));
     84 Change undo[plan](request: UndoRequest) -> Report
-        = later!(local.undo(plan, request, None, true));
+        = later!(local.undo(plan, request, None, UndoMode::Whole));
     85 Reads restores[plan]() -> Answer<Vec<PastRestore>>
         = local.restores(plan);
     86 Reads preview_revert_range[plan](request: UndoRequest, last: Revision) -> Report
-        = later!(local.undo(plan, request, Some(last), false));
+        = later!(local.undo(plan, request, Some(last), UndoMode::Preview));
     87 Change revert_range[plan](request: UndoRequest, last: Revision) -> Report
-        = later!(local.undo(plan, request, Some(last), true));
+        = later!(local.undo(plan, request, Some(last), UndoMode::Whole));
     88 Reads archived[plan](revision: Revision) -> ()
         = later!(local.archived(plan, revision));
 
@@ -282,6 +284,8 @@ calls! { local:
         = later!(local.queue_statuses(plan, prefix, after, now));
     102 Reads queue_status[plan](queue: String, now: Timestamp) -> QueueStatus
         = later!(local.queue_status(plan, queue, now));
+    103 Change revert_part[plan](request: UndoRequest, last: Option<Revision>) -> Report
+        = later!(local.undo(plan, request, last, UndoMode::Part));
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

@@ -10,7 +10,6 @@ use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadPlan;
 use concord_core::undo::{PlanId, Report};
 use concord_query::when::When;
-use tokio::time::Instant;
 
 use super::operation::Operation;
 use super::{Concord, call};
@@ -19,8 +18,6 @@ use crate::limits::REQUEST_TIMEOUT_MAX;
 
 /// The default length of each list in a report.
 const LISTED_DEFAULT: usize = 1_000;
-/// How often an undo is planned, if other clients change its keys before it is applied.
-pub(super) const ATTEMPTS_MAX: usize = 8;
 
 /// A point in the history. A [`Revision`], a [`When`], a [`SystemTime`] and a [`Duration`] (ago) convert to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +55,18 @@ pub(super) struct UndoRequest {
     pub(super) is_batch: bool,
     pub(super) listed_max: usize,
     pub(super) idempotency_key: Option<Bytes>,
+}
+
+/// What a node does with the plan of an undo.
+#[cfg(feature = "embedded")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UndoMode {
+    /// It only reports it.
+    Preview,
+    /// It writes it, unless it skips a key that has changed since, and is not confirmed.
+    Whole,
+    /// It writes it, also if it skips such keys.
+    Part,
 }
 
 /// # Undo
@@ -217,24 +226,12 @@ impl Undo<'_> {
         self
     }
 
-    /// Confirms the plan of a dry run. That is how a node is told to write a part, so nodes of every release can do it.
     async fn run_partly(mut self) -> Result<Report, Error> {
         self.allows_part = false;
-        let deadline = Instant::now() + self.plan.timeout;
-        let left = || deadline.saturating_duration_since(Instant::now());
-        // A rejection can use up an idempotency key.
-        let may_repeat = self.request.idempotency_key.is_none();
-        let mut attempts = 1;
-        loop {
-            let preview = self.clone().timeout(left()).limit(0).dry_run().await?;
-            let done = self.clone().timeout(left()).confirm(preview.plan).await;
-            let is_outdated = done
-                .as_ref()
-                .is_err_and(|error| error.kind() == ErrorKind::ConditionFailed);
-            if !is_outdated || !may_repeat || attempts == ATTEMPTS_MAX {
-                return done;
-            }
-            attempts += 1;
+        match call::revert_part(self.concord, self.plan, self.request.clone(), self.last).await {
+            // A server without this call skips the changed keys in every revert.
+            Err(error) if error.kind() == ErrorKind::Unsupported => self.await,
+            done => done,
         }
     }
 }
@@ -244,7 +241,8 @@ impl<'a> IntoFuture for Undo<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        if self.allows_part && self.request.reverts && !self.is_dry_run && self.request.confirmed.is_none() {
+        let is_part = self.allows_part && self.request.reverts && self.request.confirmed.is_none();
+        if is_part && !self.is_dry_run && self.invalid.is_none() {
             return Operation::waiting(self.run_partly());
         }
         match (self.invalid, self.is_dry_run, self.last) {

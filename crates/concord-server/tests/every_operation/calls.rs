@@ -12,7 +12,7 @@ use super::client::Answer;
 use super::store::Store;
 use crate::operations;
 
-pub(crate) const LARGE: [&str; 20] = [
+pub(crate) const LARGE: [&str; 21] = [
     "get",
     "exists",
     "ttl",
@@ -33,6 +33,7 @@ pub(crate) const LARGE: [&str; 20] = [
     "write",
     "undo",
     "revert_range",
+    "revert_part",
 ];
 
 /// Returns the committed bytes of each form of a call.
@@ -93,6 +94,7 @@ async fn call(store: &Store, name: &str) -> Result<(), Error> {
             .await
             .map(drop),
         "undo" => db.rollback("big:", revision).await.map(drop),
+        "revert_part" => db.revert(db.revision()).partial().await.map(drop),
         "revert_range" => db
             .revert_range(revision.next()..=db.revision())
             .prefix("row:")

@@ -24,8 +24,11 @@ use tokio::time::Instant;
 
 use super::Local;
 use super::scan::listing_view;
-use crate::concord::undo::{ATTEMPTS_MAX, UndoRequest};
+use crate::concord::undo::{UndoMode, UndoRequest};
 use crate::error::{Error, ErrorKind};
+
+/// How often an undo is planned, if other clients change its keys before it is applied.
+const ATTEMPTS_MAX: usize = 8;
 
 /// The past that an undo restores.
 struct Then {
@@ -42,7 +45,7 @@ impl Local {
         mut plan: ReadPlan,
         request: UndoRequest,
         last: Option<Revision>,
-        writes: bool,
+        mode: UndoMode,
     ) -> Result<Report, Error> {
         let deadline = Instant::now() + plan.timeout;
         let name = idempotency_key(&request)?;
@@ -68,14 +71,14 @@ impl Local {
             }
             let (Planned { mut report, command }, extent) =
                 self.plan_undo(&seen, &then, target, &request, deadline).await?;
-            check(&report, &extent, seen.view(), &request, writes)?;
-            let Some(mut undo) = command.filter(|_| writes) else {
+            check(&report, &extent, seen.view(), &request, mode)?;
+            let Some(mut undo) = command.filter(|_| mode != UndoMode::Preview) else {
                 return Ok(report);
             };
             undo.includes_later =
                 !request.reverts && request.confirmed.is_none() && may_write_all(&seen, &undo);
             if report.next.is_some() {
-                self.begin_batches(&seen, &then, &request, &undo, deadline)
+                self.begin_batches(&seen, &then, &request, mode, &undo, deadline)
                     .await?;
             }
             match self.write_undo(undo, name.clone(), deadline).await {
@@ -136,6 +139,7 @@ impl Local {
         seen: &AuthorizedView,
         then: &Then,
         request: &UndoRequest,
+        mode: UndoMode,
         batch: &Undo,
         deadline: Instant,
     ) -> Result<(), Error> {
@@ -149,7 +153,7 @@ impl Local {
             ..request.clone()
         };
         let (planned, extent) = self.plan_undo(seen, then, batch.target, &whole, deadline).await?;
-        check_whole(&planned.report, &extent, request)?;
+        check_whole(&planned.report, &extent, request, mode)?;
         fit::check_room(&extent, seen.view())?;
         self.keep_view(&then.name, (!then.is_archived).then_some(&*then.view))
     }
@@ -249,7 +253,7 @@ fn check(
     extent: &Extent,
     now: &ReadView,
     request: &UndoRequest,
-    writes: bool,
+    mode: UndoMode,
 ) -> Result<(), Error> {
     if request
         .confirmed
@@ -259,10 +263,10 @@ fn check(
             "the keys have changed since the dry run, and nothing was written: look at a new dry run";
         return Err(Error::new(ErrorKind::ConditionFailed, message));
     }
-    if !writes {
+    if mode == UndoMode::Preview {
         return Ok(());
     }
-    check_whole(report, extent, request)?;
+    check_whole(report, extent, request, mode)?;
     if report.is_too_large {
         fit::check_room(extent, now)?;
         return Err(fit::too_large(report, extent));
@@ -270,17 +274,17 @@ fn check(
     Ok(())
 }
 
-/// Checks that a revert leaves out no key that has changed since, unless the caller has confirmed its plan.
-fn check_whole(report: &Report, extent: &Extent, request: &UndoRequest) -> Result<(), Error> {
-    if extent.changed_later == 0 || request.confirmed.is_some() {
+/// Checks that a revert leaves out no key that has changed since, unless the caller allows that or has confirmed its plan.
+fn check_whole(report: &Report, extent: &Extent, request: &UndoRequest, mode: UndoMode) -> Result<(), Error> {
+    if extent.changed_later == 0 || mode == UndoMode::Part || request.confirmed.is_some() {
         return Ok(());
     }
     let mut skipped = report.skipped_keys.iter();
     let first = skipped.find(|(_, reason)| *reason == Skip::ChangedLater);
     let example = first.map_or_else(String::new, |(key, _)| format!(", such as `{key}`"));
     let message = format!(
-        "the revert would undo only a part, because of later changes to {}{example}. Nothing was written: revert the \
-         later revisions too, confirm the plan of a dry run, or allow a part with the option `partial`",
+        "the revert would undo only a part, because of later changes to {}{example}. Nothing was written: revert a \
+         range FIRST..LAST that includes those changes, confirm the plan of a dry run, or allow a part with the option `partial`",
         counted(extent.changed_later, "key")
     );
     Err(Error::new(ErrorKind::ConditionFailed, message).with("changed_later", extent.changed_later))

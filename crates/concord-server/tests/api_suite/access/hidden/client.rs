@@ -264,7 +264,14 @@ impl Client {
                     .dry_run()
                     .await,
             ),
-            "revert_range" => shown(
+            "revert_range" => {
+                let revert = db.revert_range(revision..=revision.next()).prefix(prefix);
+                match revert.clone().dry_run().await {
+                    Ok(preview) => shown(&revert.confirm(preview.plan).await),
+                    refused => shown(&refused),
+                }
+            }
+            "revert_part" => shown(
                 &db.revert_range(revision..=revision.next())
                     .prefix(prefix)
                     .partial()
