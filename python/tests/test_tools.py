@@ -29,6 +29,22 @@ def test_due_jobs_run_in_the_calling_thread_until_none_is_left(db, mail):
     assert [(status.name, status.delayed, status.workers) for status in db.queues()] == [("orders", 2, 0)]
 
 
+@pytest.mark.parametrize("cancels", [False, True])
+def test_the_successor_of_a_cancelled_job_runs_before_the_worker_is_idle(db, mail, cancels):
+    seen = []
+
+    @mail.worker(ttl=3600)
+    def send(job):
+        seen.append(job.value)
+        if job.value < 2:
+            if cancels:
+                mail.cancel("a")
+            mail.enqueue(job.value + 1, id="a", replace=not cancels)
+
+    mail.enqueue(0, id="a")
+    assert (db.run_until_idle(), seen, mail.status().due) == (3, [0, 1, 2], 0)
+
+
 def test_the_exception_of_a_job_is_raised_with_its_variables_and_its_attempt_counts(db, mail):
     @mail.worker(backoff=(3600, 3600))
     def send(job):

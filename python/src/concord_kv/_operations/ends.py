@@ -51,6 +51,7 @@ async def report(driver: Driver, claim: Claim, end: End) -> None:
         if not claim.lease.scope.is_over():
             await _send(driver, claim.lease, end.action, {"claim": claim.token, **end.fields}, goes_on)
     except Lost:
+        claim.is_lost = True
         if end is not OVERRUN:
             _log_loss(claim)
     except Error as error:

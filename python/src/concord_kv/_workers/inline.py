@@ -23,6 +23,8 @@ async def run_until_idle(client: Client, handlers: list[tuple[Options, Handler]]
                 for claim in await claimer.claim_due(1):
                     await _run(client, claim, options, handler)
                     count += 1
+                    if claim.is_lost:
+                        await _free_id(client, claim)
             is_idle = count == before
         timeout = client.settings.timeout
     finally:
@@ -42,3 +44,10 @@ async def _run(client: Client, claim: Claim, options: Options, handler: Handler)
         raise Lost("condition_failed", f"{claim} has exceeded its time limit") from error
     if error is not None and not isinstance(error, Snooze):
         raise error
+
+
+async def _free_id(client: Client, claim: Claim) -> None:
+    """After a cancellation, a job with the same id waits until two renewals show that the attempt has ended."""
+    for _ in range(2):
+        if not claim.lease.scope.is_over():
+            await claim.lease.check_claims(client.driver, claim.lease.scope)
