@@ -608,7 +608,8 @@ class Queue(BaseQueue, Generic[V]):
         Args:
             after: The delay until all of them are due.
             at: The time at which they are due, instead of `after`.
-            ids: One id for each value. The limit is then 1,999 jobs, and lower with `replace`.
+            ids: One id for each value. The limit is then 1,999 jobs, and lower with `replace`. The id of a dead job
+                counts as 1.6, so 1,249 always fit without `replace`.
             replace: Whether each replaces any job with its id.
         """
         return await queues.enqueue_many(self._client, self.name, values, after, at, ids, replace)

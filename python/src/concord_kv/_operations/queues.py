@@ -13,7 +13,7 @@ from .._transport.messages import segment
 from .._values import Fields, check_count, decode_value, encode_value, items, text
 from .keys import check_limit
 
-# A transaction has 10,000 parts. A job takes three, and five with an id.
+# A transaction has 10,000 parts. A job takes three, five with an id, and eight with the id of a dead job.
 _BATCH_JOBS_MAX = 3333
 _BATCH_JOBS_WITH_IDS_MAX = 1999
 
