@@ -1,7 +1,9 @@
 //! The contents of a request's line: the keys it refers to, and facts. Never a value.
 
 use bytes::Bytes;
-use concord_auth::{Action, AdminAction, Place, Principal, Read, Request, authorize};
+use concord_auth::{
+    Action, AdminAction, Permission, Permissions, Place, Principal, Read, Request, authorize,
+};
 use concord_core::ids::Revision;
 use concord_core::reply::Reply;
 use concord_core::{Command, Idempotency, KeyRange, PolicyChange};
@@ -151,6 +153,22 @@ pub trait Audited: Request {
 }
 
 impl Audited for Command {
+    /// Returns the changed keys of a transaction first, because a line names only the first few.
+    // tidy-allow(name): the trait has this name
+    fn places(&self, visit: &mut dyn FnMut(Place<'_>)) {
+        if !matches!(self, Self::Txn(_)) {
+            return self.demands(&mut |place, _| visit(place));
+        }
+        let read = Permissions::of(&[Permission::Read]);
+        for only_reads in [false, true] {
+            self.demands(&mut |place, needed| {
+                if read.covers(needed) == only_reads {
+                    visit(place);
+                }
+            });
+        }
+    }
+
     fn facts(&self) -> Facts {
         let mut facts = self.details();
         if let Self::EditPolicy(change) = self {
@@ -166,6 +184,11 @@ impl Audited for Command {
 
 /// The guard contains results of the authorization, which the line shows itself.
 impl Audited for concord_core::request::Request {
+    // tidy-allow(name): the trait has this name
+    fn places(&self, visit: &mut dyn FnMut(Place<'_>)) {
+        self.command.places(visit);
+    }
+
     fn facts(&self) -> Facts {
         let mut facts = self
             .changed_settings()
@@ -230,7 +253,7 @@ impl Request for PolicyRequest<'_> {
         self.command.action()
     }
 
-    fn demands(&self, ask: &mut dyn FnMut(Place<'_>, concord_auth::Permissions)) {
+    fn demands(&self, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
         self.command.demands(ask);
     }
 }
@@ -267,7 +290,7 @@ impl Request for AdminRequest {
         self.action.action()
     }
 
-    fn demands(&self, ask: &mut dyn FnMut(Place<'_>, concord_auth::Permissions)) {
+    fn demands(&self, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
         self.action.demands(ask);
     }
 }

@@ -121,6 +121,37 @@ fn many_keys_are_counted_shown_in_part_and_hashed() {
     assert_ne!(one["keys"]["hash"], other["keys"]["hash"]);
 }
 
+#[test]
+fn a_transaction_names_its_changed_keys_before_those_that_it_compares() {
+    use concord_core::txn::{Compare, Keys as Selected, Operation, Test, Txn};
+    let key = |number: usize| Selected::One(Key::try_from(format!("k{number}").as_str()).unwrap());
+    let compare = |number| Compare {
+        keys: key(number),
+        test: Test::Exists(true),
+    };
+    let delete = Operation::Delete {
+        keys: key(25),
+        return_previous: true,
+    };
+    let txn = Command::Txn(Txn {
+        compares: (0..30).map(compare).collect(),
+        success: vec![delete],
+        ..Txn::default()
+    });
+    let mut of_request = Vec::new();
+    put_target(
+        &mut of_request,
+        &concord_core::request::Request::from(txn.clone()),
+        None,
+    );
+    let line = line_of(&txn, None);
+    assert!(
+        line.contains(r#""count":31,"first":[{"key":"k25"},{"key":"k0"},"#),
+        "{line}"
+    );
+    assert!(line.contains(&String::from_utf8(of_request).unwrap()), "{line}");
+}
+
 /// D-SEC-11: lines contain no values, and no keys if keys are hidden.
 #[test]
 fn lines_contain_no_values_and_hide_keys_if_configured() {
