@@ -510,7 +510,10 @@ impl Waiter {
     }
 
     pub(crate) fn lost_error(&self) -> Error {
-        let message = format!("{} is no longer held: its lease has ended", self.place.name());
+        let message = format!(
+            "this client no longer holds or awaits {}: its key was deleted, or its lease has ended",
+            self.place.name()
+        );
         Error::new(ErrorKind::LeaseNotFound, message).with("lease", self.lease().get())
     }
 
