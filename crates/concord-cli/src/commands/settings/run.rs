@@ -95,7 +95,7 @@ fn of_cache(args: &RunArgs, sources: &[String], outage: CliError) -> Result<Envi
     match cache::load(path, sources, &args.keys.prefixes) {
         Ok(environment) => {
             note(&format!(
-                "the cluster is unavailable, so the settings come from the cache {name} and may be old: {outage}"
+                "the settings cannot be read, so they come from the cache {name} and may be old: {outage}"
             ));
             Ok(environment)
         }
