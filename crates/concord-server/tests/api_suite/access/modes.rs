@@ -53,7 +53,7 @@ async fn assert_open(nodes: &[Concord; 2], are_open: [bool; 2], case: &str) {
     }
 }
 
-fn is_protected(node: &Concord) -> bool {
+pub(super) fn is_protected(node: &Concord) -> bool {
     let latest = node.service().node().published();
     latest
         .view

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use concord_auth::Policy;
 use concord_core::Revision;
 use concord_kv::access::{Permission, Permissions};
 use concord_kv::backup::RestoreOptions;
@@ -13,6 +12,7 @@ use concord_server::Concord;
 use tempfile::TempDir;
 
 use super::bounds::{open, put, tenant};
+use super::modes::is_protected;
 use crate::api_suite::patience::eventually;
 
 const REPLACE: RestoreOptions = RestoreOptions {
@@ -186,12 +186,8 @@ async fn an_open_cluster_serves_a_protected_backup_only_by_choice() {
         .await
         .unwrap();
     source.put("secret", "v").await.unwrap();
-    let is_protected = async || {
-        Policy::of(&source.service().node().published().view)
-            .is_protected()
-            .then_some(())
-    };
-    eventually("the cluster records its mode", is_protected).await;
+    let is_recorded = async || is_protected(&source).then_some(());
+    eventually("the cluster records its mode", is_recorded).await;
     let file = backup(&source_dir, &source).await;
     source.shutdown().await.unwrap();
 
