@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use super::{answers_as_before, directory, facts, is_raised, open, replays_to_the_byte, testdata};
 use crate::process::{concord, succeeded};
 
-const RELEASES: [&str; 10] = [
+const RELEASES: [&str; 11] = [
     "release-0.1.0",
     "release-0.2.0",
     "release-0.4.0",
@@ -17,6 +17,7 @@ const RELEASES: [&str; 10] = [
     "release-0.9.0",
     "release-0.10.0",
     "release-0.11.0",
+    "release-0.12.0",
 ];
 
 #[tokio::test]
