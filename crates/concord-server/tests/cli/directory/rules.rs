@@ -101,6 +101,32 @@ async fn i34_a_start_with_only_a_capacity_uses_it_and_continues_the_safeguards()
 }
 
 #[tokio::test]
+async fn i34_a_start_with_only_a_capacity_follows_each_edit_of_the_file() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path();
+    declare(dir, "audit.enabled = true");
+    Server::start(dir);
+    control(dir, "--stop");
+    let write = async |key: &str| {
+        let db = Concord::open(Config::at(dir).memory_bytes(256 << 20))
+            .await
+            .unwrap();
+        db.put(key, 1).await.unwrap();
+        db.shutdown().await.unwrap();
+    };
+    write("declared").await;
+    declare(dir, "audit.enabled = false");
+    // Only the binary loads the file.
+    ok(dir, "put loaded 1");
+    write("edited").await;
+    let lines = ok(dir, "audit export");
+    assert_eq!(
+        ["\"declared\"", "edited"].map(|key| lines.contains(key)),
+        [true, false]
+    );
+}
+
+#[tokio::test]
 async fn i34_a_member_takes_an_unused_store_over_and_refuses_a_used_one() {
     let root = tempfile::tempdir().unwrap();
     let (address, secret) = (

@@ -3,7 +3,7 @@
 //! | process | its settings | continues |
 //! | --- | --- | --- |
 //! | a program with a declaration | its own | the audit log and the backups of `concord.toml`, if it has none |
-//! | a program that declares only a capacity | its own | the audit log and the backups that the directory declares |
+//! | a program that declares only a capacity | its own | the audit log and the backups of `concord.toml`, or without that file those of the last program |
 //! | a program with defaults, a guest | its own | all that the directory declares |
 //! | the server with `concord.toml` | that file | the audit log and the backups of another program, if it has none |
 //! | a command, a stand-in | only secrets, memory and timeout | all that the directory declares |
@@ -126,10 +126,8 @@ impl Survey {
         if !own.declares() {
             return Source::Declaration(Box::new(needs));
         }
-        // The record also has what the last start took from `concord.toml`. The file comes first if it turns nothing off, so
-        // that an edit of it applies.
-        let of_file = self.declared.of_file();
-        if of_file.is_some_and(|file| needs.dropped_by(file).is_empty()) {
+        // The record also has what the last start took from `concord.toml`. The file comes first, so that each edit applies.
+        if self.declared.of_file().is_some() {
             return Source::File;
         }
         Source::Safeguards(Box::new(needs))
@@ -157,10 +155,7 @@ impl Survey {
             Source::File => self.add_file(&secrets),
             Source::OtherProgram => self.add_other_program(&secrets),
             Source::Folders => self.follow_folders(own),
-            Source::Safeguards(needs) => {
-                self.add_lacking(&needs, &secrets);
-                self.add_file(&secrets);
-            }
+            Source::Safeguards(needs) => self.add_lacking(&needs, &secrets),
             Source::Declaration(needs) => {
                 self.follow_record(&needs, &secrets);
                 self.add_file(&secrets);

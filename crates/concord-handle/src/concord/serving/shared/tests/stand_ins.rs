@@ -56,7 +56,7 @@ async fn a_guest_keeps_the_capacity_and_the_audit_log_and_a_start_changes_them()
     }
     owner.shutdown().await.unwrap();
 
-    let program = Concord::open(config(dir.path()).memory_bytes(512 * MIB))
+    let program = Concord::open(config(dir.path()).memory_bytes(512 * MIB).declared())
         .await
         .unwrap();
     until(async || limit(&program) > capacity).await;
