@@ -64,7 +64,7 @@ pub(crate) struct Root {
     saved_in: Option<PathBuf>,
     /// Whether that file has this secret.
     is_saved: bool,
-    /// Whether the node runs with authentication on.
+    /// Whether the node records that its cluster is protected.
     is_protecting: bool,
     /// Whether to create the token although others can administer the cluster.
     is_recovery: bool,
@@ -87,7 +87,7 @@ impl Root {
             is_drawn,
             saved_in: is_to_save.then(|| config.data_dir.join(RootToken::SAVED_IN)),
             is_saved: false,
-            is_protecting: config.auth == AuthMode::On,
+            is_protecting: protection::applies(config),
             is_recovery: config.recover_root,
         }))
     }

@@ -12,6 +12,8 @@ pub(crate) struct RunMode {
     pub(crate) record: RecordUse,
     /// Whether the node changes no file.
     pub(crate) only_reads: bool,
+    /// Whether the node requires tokens only because the record of the directory says so.
+    pub(crate) inherits_auth: bool,
     /// The id of the content of `concord.toml` that the settings take into account.
     pub(crate) settings_id: Option<String>,
     /// Whether the memory of this process leaves the limit of the store as it is.

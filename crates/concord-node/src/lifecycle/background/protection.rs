@@ -22,9 +22,17 @@ use crate::requests::service::Service;
 /// The timeout of one attempt.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Returns whether a node with these settings writes the record.
+///
+/// A stand-in does not. The directory may still name the tokens of an earlier program, although its application now runs
+/// open, and the record would lock all of its clients out.
+pub(crate) fn applies(config: &Config) -> bool {
+    config.auth == AuthMode::On && !config.run_mode.inherits_auth
+}
+
 /// Starts the task, if the mode is on. It ends with the node, or once the record exists.
 pub(crate) fn start(node: &LocalNode, config: &Config) {
-    if config.auth != AuthMode::On || config.run_mode.only_reads {
+    if !applies(config) || config.run_mode.only_reads {
         return;
     }
     let mut stopped = node.service().node().stopped();

@@ -126,6 +126,29 @@ async fn i34_a_start_with_only_a_capacity_follows_each_edit_of_the_file() {
     );
 }
 
+/// Release 0.11.0 keeps `requires_tokens` in the record of a directory whose application has since run open.
+#[tokio::test]
+async fn a_command_does_not_close_the_store_of_an_open_application() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path();
+    let is_closed = async || {
+        let db = Concord::open(Config::at(dir)).await.unwrap();
+        db.put("by the application", 1).await.unwrap();
+        let is_closed = db.service().requires_tokens();
+        db.shutdown().await.unwrap();
+        is_closed
+    };
+    assert!(!is_closed().await);
+    let path = dir.join("program.json");
+    let mut record: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    record["program"]["requires_tokens"] = true.into();
+    record["program"]["is_declared"] = true.into();
+    fs::write(&path, record.to_string()).unwrap();
+
+    ok(dir, "put command 1");
+    assert!(!is_closed().await);
+}
+
 #[tokio::test]
 async fn i34_a_member_takes_an_unused_store_over_and_refuses_a_used_one() {
     let root = tempfile::tempdir().unwrap();

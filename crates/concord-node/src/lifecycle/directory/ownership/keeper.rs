@@ -134,8 +134,10 @@ impl Keeper {
             (RecordUse::Continues, Some(program), _) => own = own.continuing(program, &self.data_dir),
             (RecordUse::ReplacesCapacity, Some(program), _) => {
                 let memory_bytes = own.memory_bytes;
+                let requires_tokens = own.requires_tokens;
                 own = own.continuing(program, &self.data_dir);
                 own.memory_bytes = memory_bytes;
+                own.requires_tokens = requires_tokens;
             }
             (RecordUse::Replaces | RecordUse::Keeps, _, Some(program)) => {
                 warn_of_dropped(&program.dropped_by(&own));

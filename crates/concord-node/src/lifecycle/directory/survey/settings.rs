@@ -224,6 +224,7 @@ impl Survey {
         config.log.segment_bytes = needs.segment_bytes;
         if needs.requires_tokens {
             config.auth = AuthMode::On;
+            config.run_mode.inherits_auth = true;
         }
         config.backup.continuous |= needs.from_archive && config.run_mode.backups_gap.is_none();
     }
