@@ -45,7 +45,8 @@ def assigned_attributes(cls):
     for base in own_classes(cls):
         if "__init__" in vars(base) and not dataclasses.is_dataclass(base) and inspect.isfunction(base.__init__):
             for node in ast.walk(ast.parse(textwrap.dedent(inspect.getsource(base.__init__)))):
-                if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and is_public(node.attr):
+                is_assigned = isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)
+                if is_assigned and ast.unparse(node.value) == "self" and is_public(node.attr):
                     yield node.attr
 
 
