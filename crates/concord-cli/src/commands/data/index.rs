@@ -7,7 +7,7 @@ use concord_http::json::IndexBody;
 use concord_kv::index::{CreateIndex, IndexProgress, IndexStatus, IndexValue, Lookup};
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
 use concord_kv::write::Write;
-use concord_kv::{Concord, Error};
+use concord_kv::{Concord, Error, ErrorKind};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -51,7 +51,7 @@ pub(crate) async fn run(
             idempotency,
             ..
         } => {
-            let waits = *wait || db.index(name).await?.data.definition.is_unique();
+            let waits = *wait || is_unique(db, name).await?;
             (
                 idempotency.of(db.reindex(name)).await?,
                 "is being filled",
@@ -79,6 +79,15 @@ pub(crate) async fn run(
     let outcome = check_filled(name, &index);
     show(out, index)?;
     outcome
+}
+
+/// An absent index is no error here, because a repeated request gets its first answer even after a drop.
+async fn is_unique(db: &Concord, name: &str) -> Result<bool, Error> {
+    match db.index(name).await {
+        Ok(index) => Ok(index.data.definition.is_unique()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// Fails unless the wait has ended with an index that lookups can use.
