@@ -19,7 +19,7 @@ const CACHE_BYTES_MAX: u64 = 64 << 20;
 #[derive(Deserialize, Serialize)]
 struct Content<P, V> {
     concord_cache: u32,
-    /// The endpoints or the directory. The id of the cluster would not help, because nobody tells it in an outage.
+    /// The endpoints or the directory. The id of the cluster would not help, because it is unknown in an outage.
     sources: P,
     prefixes: P,
     variables: V,

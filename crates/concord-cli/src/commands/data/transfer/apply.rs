@@ -175,7 +175,7 @@ async fn commit(
     tally.add(&outcome.results);
     done.deleted = tally.changed.saturating_sub(puts.len());
     done.kept += tally.skipped;
-    // Without a change, the revision is that of another client, and nobody should revert it.
+    // Without a change, the revision is that of another client, and must not be reverted.
     done.revision = (tally.changed > 0).then(|| outcome.revision.get());
     Ok(Some(done))
 }

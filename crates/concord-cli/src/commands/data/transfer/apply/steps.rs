@@ -25,7 +25,7 @@ pub(super) fn delete(entry: &Entry) -> Step {
     key(&entry.key).delete().into()
 }
 
-/// Lets a step run only if nobody has written its key since the plan. The key may have gone.
+/// Lets a step run only if no client has written its key since the plan. The key may have gone.
 pub(super) fn if_unchanged(entry: &Entry, step: Step) -> Step {
     let next = Revision::new(entry.revision + 1);
     let is_unchanged = key(&entry.key).mod_revision().is_less_than(next);
