@@ -26,7 +26,9 @@ impl Doubts {
     pub(super) fn warnings(self) -> impl Iterator<Item = String> {
         self.0.into_iter().map(|(doubt, (count, earliest, latest))| {
             let what = match doubt {
-                Doubt::Unlisted => "a request that may match has more keys than its line names",
+                Doubt::Unlisted => {
+                    "a selected request may not match, because it has more keys than its line names"
+                }
                 Doubt::Hashed => {
                     "a request that may match has its keys as hashes that this search cannot compare"
                 }

@@ -47,14 +47,21 @@ async fn log_of(dir: &Path, config: &AuditConfig, request: &impl Audited) -> Log
 }
 
 #[tokio::test]
-async fn a_key_that_a_line_may_omit_causes_a_warning() {
+async fn a_line_that_may_omit_a_key_is_selected_with_a_warning() {
+    let assert_selected = |files: &LogFiles, filter: &Filter| {
+        let (lines, warnings) = search(files, filter);
+        assert!(
+            lines == 1 && warnings.contains("more keys than its line names"),
+            "{filter:?}: {lines}, {warnings}"
+        );
+    };
     let dir = tempdir().unwrap();
     let keys = (10..=40).map(|number| Key::copy_of(format!("m{number}").as_bytes()).unwrap());
     let many = Command::DeleteMany { keys: keys.collect() };
     let files = log_of(dir.path(), &AuditConfig::new(), &many).await;
     assert_eq!(search(&files, &key("m11")), (1, String::new()));
     for filter in [key("m39"), key("m40"), prefix("m3")] {
-        assert_warns(&files, &filter, "more keys than its line names");
+        assert_selected(&files, &filter);
         let mut exported = Vec::new();
         files
             .export(&filter, |chunk| {
@@ -72,7 +79,7 @@ async fn a_key_that_a_line_may_omit_causes_a_warning() {
         facts: Vec::new(),
     };
     let files = log_of(dir.path(), &AuditConfig::new(), &restore).await;
-    assert_warns(&files, &key("m41"), "more keys than its line names");
+    assert_selected(&files, &key("m41"));
 }
 
 #[tokio::test]
