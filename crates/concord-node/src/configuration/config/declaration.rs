@@ -28,7 +28,7 @@ impl Config {
     /// Makes these settings replace those that the last program has recorded in the directory, even if they are all
     /// defaults. Use it to turn off the last of backups, archive and audit log.
     ///
-    /// Without this, a program that sets none of these, and no peers or tokens, continues the recorded settings.
+    /// Without this, a program that sets none of these, and no peers, continues the recorded ones.
     #[must_use]
     pub fn declared(mut self) -> Self {
         self.is_declared = true;
@@ -38,16 +38,15 @@ impl Config {
     /// Returns whether these settings say anything about their directory.
     #[doc(hidden)]
     pub fn declares(&self) -> bool {
-        self.replaces_safeguards() || self.memory_bytes.is_some() || self.store_bytes_max.is_some()
+        self.replaces_safeguards()
+            || self.auth != AuthMode::Unset
+            || self.memory_bytes.is_some()
+            || self.store_bytes_max.is_some()
     }
 
-    /// Returns whether these settings state more than a capacity, and so replace the recorded audit log and backups.
+    /// Returns whether these settings replace the recorded audit log and backups. A capacity or an `auth.mode` does not.
     pub(crate) fn replaces_safeguards(&self) -> bool {
-        self.is_declared
-            || self.is_member()
-            || self.audit.is_some()
-            || self.backup != BackupConfig::default()
-            || self.auth == AuthMode::On
+        self.is_declared || self.is_member() || self.audit.is_some() || self.backup != BackupConfig::default()
     }
 
     /// Returns whether a node with these settings can belong to a cluster with other nodes.

@@ -31,13 +31,9 @@ impl Sources {
         place.cloned().unwrap_or(SettingSource::Code)
     }
 
-    /// Returns whether there is a configuration file, or an explicit setting for audit, authentication or backups.
+    /// Returns whether there is a configuration file, or an explicit setting for audit or backups.
     fn declare(&self) -> bool {
-        let is_safeguard = |key: &str| {
-            ["audit.", "auth.", "backup."]
-                .iter()
-                .any(|it| key.starts_with(it))
-        };
+        let is_safeguard = |key: &str| key.starts_with("audit.") || key.starts_with("backup.");
         self.0
             .iter()
             .any(|(key, source)| is_safeguard(key) || matches!(source, SettingSource::File { .. }))

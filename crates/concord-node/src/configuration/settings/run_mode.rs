@@ -36,8 +36,8 @@ pub(crate) enum RecordUse {
     /// The process is the program, and records its own settings.
     #[default]
     Replaces,
-    /// The process is the program, with its own capacity. It continues the recorded audit log and backups.
-    ReplacesCapacity,
+    /// The process is the program, with its own capacity and `auth.mode`. It continues the recorded audit log and backups.
+    KeepsSafeguards,
     /// The process is a program that continues the recorded declaration.
     Continues,
     /// The process stands in, and leaves the record of the program as it is.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use concord_kv::config::AuditConfig;
+use concord_kv::setup::Setup;
 use concord_kv::{Concord, Config, PeerConfig, Secret};
 
 use super::server::{
@@ -147,6 +148,27 @@ async fn a_command_does_not_close_the_store_of_an_open_application() {
 
     ok(dir, "put command 1");
     assert!(!is_closed().await);
+}
+
+#[tokio::test]
+async fn i34_a_start_with_only_a_mode_continues_the_safeguards() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path();
+    let write = async |variable: (&str, &str), key: &str| {
+        let variables = [("CONCORD_DATA_DIR", dir.to_str().unwrap()), variable];
+        let db = Setup::from_variables(variables).unwrap().start().await.unwrap();
+        db.put(key, 1).await.unwrap();
+        db.shutdown().await.unwrap();
+    };
+    write(("CONCORD_AUDIT_ENABLED", "true"), "own").await;
+    write(("CONCORD_AUTH_MODE", "on"), "protected").await;
+    write(("CONCORD_AUTH_MODE", "off"), "opened").await;
+    write(("CONCORD_AUDIT_ENABLED", "false"), "ended").await;
+    let lines = ok(dir, "audit export");
+    assert_eq!(
+        ["protected", "opened", "ended"].map(|key| lines.contains(key)),
+        [true, true, false]
+    );
 }
 
 #[tokio::test]

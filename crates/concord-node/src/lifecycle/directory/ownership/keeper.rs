@@ -132,7 +132,7 @@ impl Keeper {
         let declared = Declarations::of(&self.data_dir, found, config.settings_file.as_deref());
         match (config.run_mode.record, declared.first(), found.needs()) {
             (RecordUse::Continues, Some(program), _) => own = own.continuing(program, &self.data_dir),
-            (RecordUse::ReplacesCapacity, Some(program), _) => {
+            (RecordUse::KeepsSafeguards, Some(program), _) => {
                 let memory_bytes = own.memory_bytes;
                 let requires_tokens = own.requires_tokens;
                 own = own.continuing(program, &self.data_dir);
@@ -145,7 +145,7 @@ impl Keeper {
                     own.memory_bytes = program.memory_bytes;
                 }
             }
-            (RecordUse::Continues | RecordUse::ReplacesCapacity, None, _)
+            (RecordUse::Continues | RecordUse::KeepsSafeguards, None, _)
             | (RecordUse::Replaces | RecordUse::Keeps, _, None) => {}
         }
         own.measure_unused(&self.data_dir);

@@ -3,7 +3,7 @@
 //! | process | its settings | continues |
 //! | --- | --- | --- |
 //! | a program with a declaration | its own | the audit log and the backups of `concord.toml`, if it has none |
-//! | a program that declares only a capacity | its own | the audit log and the backups of `concord.toml`, or without that file those of the last program |
+//! | a program that declares only a capacity or `auth.mode` | its own | the audit log and the backups of `concord.toml`, or without that file those of the last program |
 //! | a program with defaults, a guest | its own | all that the directory declares |
 //! | the server with `concord.toml` | that file | the audit log and the backups of another program, if it has none |
 //! | a command, a stand-in | only secrets, memory and timeout | all that the directory declares |
@@ -35,7 +35,7 @@ enum Source {
     OtherProgram,
     /// No declaration is recorded, so only the folders show what the last program had.
     Folders,
-    /// The process states only a capacity. It continues the audit log and the backups of this declaration.
+    /// The process states only a capacity or `auth.mode`. It continues the audit log and the backups of this declaration.
     Safeguards(Box<Needs>),
     /// The process continues this declaration, and `concord.toml` after it.
     Declaration(Box<Needs>),
@@ -75,7 +75,7 @@ impl Survey {
         let source = self.source(own);
         let record = record_with(role, &source);
         self.add_settings(source, own);
-        let is_program = matches!(record, RecordUse::Replaces | RecordUse::ReplacesCapacity);
+        let is_program = matches!(record, RecordUse::Replaces | RecordUse::KeepsSafeguards);
         // A server that stands in keeps the machine version, because the application may have an older release.
         if role.is_server() && !is_program && self.declared.other_program().is_some() {
             self.config.keeps_machine_version = true;
@@ -326,7 +326,7 @@ fn record_with(role: Role, source: &Source) -> RecordUse {
     match source {
         // A process that continues no declaration is the program. That includes a guest that has found no record.
         Source::Nothing | Source::File | Source::Folders => RecordUse::Replaces,
-        Source::Safeguards(_) => RecordUse::ReplacesCapacity,
+        Source::Safeguards(_) => RecordUse::KeepsSafeguards,
         Source::Declaration(_) => RecordUse::Continues,
         Source::Directory => RecordUse::Keeps,
         Source::OtherProgram if role.stands_in() => RecordUse::Keeps,
