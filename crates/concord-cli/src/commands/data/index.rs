@@ -81,11 +81,12 @@ pub(crate) async fn run(
     outcome
 }
 
-/// An absent index is no error here, because a repeated request gets its first answer even after a drop.
+/// An absent index is no error here, because a repeated request gets its first answer even after a drop. Nor is a refusal,
+/// so that the audit log names the reindex that was tried.
 async fn is_unique(db: &Concord, name: &str) -> Result<bool, Error> {
     match db.index(name).await {
         Ok(index) => Ok(index.data.definition.is_unique()),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Forbidden) => Ok(false),
         Err(error) => Err(error),
     }
 }
