@@ -7,6 +7,13 @@ use super::filter::Doubt;
 /// Marks a gap: see `is_gap_warning`.
 pub(super) const LOST_LINES: &str = "the node has lost lines";
 
+/// Returns whether a warning of a search says that a request may have a wanted key, although its line does not show that.
+///
+/// As for a gap, only the text travels, so these words must stay.
+pub fn is_key_warning(warning: &str) -> bool {
+    warning.contains("a request that may match")
+}
+
 /// For each kind of doubt: the number of its lines, and their earliest and latest time.
 #[derive(Debug, Default)]
 pub(super) struct Doubts(BTreeMap<Doubt, (u64, String, String)>);
@@ -26,9 +33,7 @@ impl Doubts {
     pub(super) fn warnings(self) -> impl Iterator<Item = String> {
         self.0.into_iter().map(|(doubt, (count, earliest, latest))| {
             let what = match doubt {
-                Doubt::Unlisted => {
-                    "a selected request may not match, because it has more keys than its line names"
-                }
+                Doubt::Unlisted => "a request that may match has more keys than its line names",
                 Doubt::Hashed => {
                     "a request that may match has its keys as hashes that this search cannot compare"
                 }

@@ -49,6 +49,7 @@ mod writer;
 use concord_core::calendar as time;
 
 pub use self::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
+pub use self::doubts::is_key_warning;
 pub use self::event::{AdminRequest, Audited, Facts, PolicyRequest, revision_of};
 pub use self::filter::Filter;
 pub use self::gaps::is_gap_warning;

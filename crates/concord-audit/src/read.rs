@@ -8,7 +8,7 @@ use super::backward::Backward;
 use super::chain::Keys;
 use super::doubts::Doubts;
 use super::files;
-use super::filter::{Doubt, Filter, Match};
+use super::filter::{Filter, Match};
 use super::selection::Selection;
 use super::verify::{AuditHead, AuditReport, HeadFile, Verifier};
 use crate::limits::{AUDIT_EXPORT_CHUNK_BYTES, AUDIT_LINE_BYTES_MAX, AUDIT_SCAN_LINES_MAX};
@@ -79,7 +79,7 @@ impl Paging<'_> {
     /// Returns `true` when the page is complete. `place` is where the reading of this line began.
     fn visit(&mut self, line: &[u8], place: Place) -> bool {
         self.visits += 1;
-        if let Match::Yes | Match::Maybe(Doubt::Unlisted) = self.selection.matches(line) {
+        if self.selection.matches(line) == Match::Yes {
             self.found.lines.push(String::from_utf8_lossy(line).into_owned());
             self.found.places.push(place);
         }

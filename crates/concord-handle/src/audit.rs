@@ -141,8 +141,7 @@ impl AuditQuery<'_> {
         self
     }
 
-    /// Selects requests for this key. A line names at most sixteen keys, so this also selects larger requests that may
-    /// have the key. [`AuditPage::warnings`] then says so.
+    /// Selects requests for this key. A line names at most sixteen keys, so also read [`AuditPage::warnings`].
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
         self.filter.key = Some(key.as_ref().to_vec());
         self

@@ -8,7 +8,7 @@ use tempfile::tempdir;
 
 use super::*;
 use crate::config::AuditKeyMode;
-use crate::{AdminRequest, Audited, Filter, LogFiles, is_gap_warning};
+use crate::{AdminRequest, Audited, Filter, LogFiles, is_gap_warning, is_key_warning};
 
 fn key(key: &str) -> Filter {
     Filter {
@@ -47,21 +47,14 @@ async fn log_of(dir: &Path, config: &AuditConfig, request: &impl Audited) -> Log
 }
 
 #[tokio::test]
-async fn a_line_that_may_omit_a_key_is_selected_with_a_warning() {
-    let assert_selected = |files: &LogFiles, filter: &Filter| {
-        let (lines, warnings) = search(files, filter);
-        assert!(
-            lines == 1 && warnings.contains("more keys than its line names"),
-            "{filter:?}: {lines}, {warnings}"
-        );
-    };
+async fn a_key_that_a_line_may_omit_causes_a_warning() {
     let dir = tempdir().unwrap();
     let keys = (10..=40).map(|number| Key::copy_of(format!("m{number}").as_bytes()).unwrap());
     let many = Command::DeleteMany { keys: keys.collect() };
     let files = log_of(dir.path(), &AuditConfig::new(), &many).await;
     assert_eq!(search(&files, &key("m11")), (1, String::new()));
     for filter in [key("m39"), key("m40"), prefix("m3")] {
-        assert_selected(&files, &filter);
+        assert_warns(&files, &filter, "more keys than its line names");
         let mut exported = Vec::new();
         files
             .export(&filter, |chunk| {
@@ -79,7 +72,7 @@ async fn a_line_that_may_omit_a_key_is_selected_with_a_warning() {
         facts: Vec::new(),
     };
     let files = log_of(dir.path(), &AuditConfig::new(), &restore).await;
-    assert_selected(&files, &key("m41"));
+    assert_warns(&files, &key("m41"), "more keys than its line names");
 }
 
 #[tokio::test]
@@ -99,6 +92,7 @@ async fn hashes_that_cannot_be_compared_cause_a_warning() {
     assert_eq!(search(&files, &key("user:7")), (1, String::new()));
     assert_eq!(search(&files, &key("user:8")), (0, String::new()));
     assert_warns(&files, &prefix("user:"), "hashes");
+    assert!(is_key_warning(&search(&files, &prefix("user:")).1));
     let other = LogFiles::new(dir.path(), &[Secret::new("another secret")]);
     assert_warns(&other, &key("user:7"), "hashes");
 }

@@ -7,7 +7,7 @@ use concord_remote::http::Request;
 use serde_json::{Value, json};
 
 use crate::cli::{fails, ok, stderr, stdout};
-use crate::process::{Cluster, Node, eventually, retry, run};
+use crate::process::{Cluster, Node, eventually, retry, run, succeeded};
 
 const NEW_SECRET: &str = "the next secret for tests";
 
@@ -147,6 +147,61 @@ async fn a_search_of_a_log_with_a_gap_prints_its_lines_and_then_fails() {
             assert!(stderr(&partial).contains("has a gap"), "{partial:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_search_that_may_miss_its_key_prints_its_lines_and_then_fails() {
+    let mut cluster = Cluster::of(1);
+    cluster.nodes[0].settings("[audit]\nenabled = true\n");
+    cluster.start_all();
+    cluster.ready().await;
+    let node = &cluster.nodes[0];
+    put(node, "m39").await;
+    let keys: Vec<_> = (10..=40).map(|number| format!("m{number}")).collect();
+    let words = std::iter::once("delete").chain(keys.iter().map(String::as_str));
+    ok(node, &Vec::from_iter(words));
+    for words in [&["query"][..], &["query", "-o", "json"], &["export"]] {
+        let search = |filter: &[&'static str]| [&["audit"], words, filter].concat();
+        let partial = run(node, &search(&["--key", "m39"]));
+        assert_eq!(partial.status.code(), Some(1), "{partial:?}");
+        assert!(stdout(&partial).contains("m39") && stderr(&partial).contains("may have missed"));
+        assert!(ok(node, &search(&["--key", "m39", "--operation", "put"])).contains("m39"));
+        assert!(ok(node, &search(&["--key", "m11"])).contains("m10"));
+        assert!(!ok(node, &search(&["--key", "m41"])).contains("m10"));
+    }
+    let dir = node.data_dir().join("audit");
+    let files = ["audit", "export", "--key", "m39", "--dir", dir.to_str().unwrap()];
+    assert!(ok(node, &files).contains("m10"));
+}
+
+#[tokio::test]
+async fn a_refused_reindex_is_in_the_audit_log_as_a_reindex() {
+    let mut cluster = Cluster::of(1);
+    let root = cluster.nodes[0].data_dir().with_file_name("root");
+    let settings = format!("[audit]\nenabled = true\n[auth]\nmode = \"on\"\nroot_token_file = {root:?}\n");
+    cluster.nodes[0].settings(&settings);
+    cluster.start_all();
+    let node = &cluster.nodes[0];
+    let as_root = |line: &str| {
+        let words = line.split(' ').chain(["--token-file", root.to_str().unwrap()]);
+        succeeded(run(node, &Vec::from_iter(words)))
+    };
+    retry("the root token works", async || as_root("token list")).await;
+    let editor = root.with_file_name("editor");
+    fs::write(&editor, as_root("token create --role editor").unwrap()).unwrap();
+    let refused = run(
+        node,
+        &[
+            "index",
+            "reindex",
+            "age",
+            "--token-file",
+            editor.to_str().unwrap(),
+        ],
+    );
+    assert_eq!(refused.status.code(), Some(6), "{refused:?}");
+    let lines = as_root("audit export --operation reindex --result forbidden").unwrap();
+    assert!(lines.contains("age"), "{lines}");
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use crate::args::{
 use crate::error::CliError;
 use crate::output::{cell, plain};
 use crate::session::Session;
-use concord_audit::{AuditHead, Filter, Moment, UNKNOWN_SECRET, is_gap_warning};
+use concord_audit::{AuditHead, Filter, Moment, UNKNOWN_SECRET, is_gap_warning, is_key_warning};
 use concord_input::secret::{oddity, read_shared};
 use concord_input::value::{Origin, clean};
 use concord_kv::audit::{AuditCursor, AuditDirectory};
@@ -154,6 +154,8 @@ struct Omissions {
     members: BTreeMap<u64, String>,
     /// The first warning that lines are missing from a log.
     gap: Option<String>,
+    /// The first warning that an omitted request may have a wanted key.
+    unknown_keys: Option<String>,
 }
 
 impl Omissions {
@@ -172,12 +174,14 @@ impl Omissions {
             session.out.hint(&format!("warning: {warning}"))?;
             if is_gap_warning(&warning) {
                 self.gap.get_or_insert(warning);
+            } else if is_key_warning(&warning) {
+                self.unknown_keys.get_or_insert(warning);
             }
         }
         Ok(())
     }
 
-    /// Fails if a member or a part of a log is missing.
+    /// Fails if a member, a part of a log, or a request that may match is missing.
     fn check(self, session: &mut Session) -> Result<(), CliError> {
         session.out.flush()?;
         if !self.members.is_empty() {
@@ -189,13 +193,17 @@ impl Omissions {
             );
             return Err(CliError::request("incomplete", message));
         }
-        let Some(gap) = self.gap else {
-            return Ok(());
+        let message = match (self.gap, self.unknown_keys) {
+            (Some(gap), _) => format!(
+                "the audit log has a gap in this period: {gap}. Restore its files if you have a copy, or choose a period \
+                 without the gap with --from and --to"
+            ),
+            (None, Some(warning)) => format!(
+                "the search may have missed a request: {warning}. Search that time without --key and --prefix, or \
+                 exclude such requests with --from, --to or --operation"
+            ),
+            (None, None) => return Ok(()),
         };
-        let message = format!(
-            "the audit log has a gap in this period: {gap}. Restore its files if you have a copy, or choose a period \
-             without the gap with --from and --to"
-        );
         Err(CliError::request("incomplete", message))
     }
 }
@@ -305,6 +313,8 @@ fn export_files(
     printed?;
     let mut omissions = Omissions::default();
     omissions.warn(session, warnings)?;
+    // An export of files also has the lines that may match.
+    omissions.unknown_keys = None;
     omissions.check(session)
 }
 
