@@ -188,6 +188,46 @@ async fn a_rolling_restart_turns_encryption_on_and_health_names_what_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_safeguards_outlast_a_missing_key_and_a_start_with_only_the_key() {
+    let dir = TempDir::new().unwrap();
+    let ((key, id), data, moved) = (new_key(&dir, "key"), within(&dir, "data"), within(&dir, "moved"));
+    let start = async |settings: &[(&str, &str)]| {
+        let variables = [&[("CONCORD_DATA_DIR", data.as_str())], settings].concat();
+        let db = Setup::from_variables(variables).unwrap().start().await.unwrap();
+        db.put("k", 1).await.unwrap();
+        let backup = db.backups().create().await;
+        db.shutdown().await.unwrap();
+        let record: Value = fs::read_to_string(format!("{data}/program.json"))
+            .unwrap()
+            .parse()
+            .unwrap();
+        let program = &record["program"];
+        assert!(
+            program["audit"].is_object() && program["backup"]["continuous"] == true,
+            "{record}"
+        );
+        assert_eq!(program["backup"]["key_id"], id);
+        backup
+            .ok()
+            .map(|backup| format!("{data}/backups/{}", backup.name))
+    };
+    let is_encrypted = |backup: Option<String>| says("", &["backup", "verify", &backup.unwrap()], 10, &id);
+    let all = [
+        ("CONCORD_AUDIT_ENABLED", "true"),
+        ("CONCORD_BACKUP_CONTINUOUS", "true"),
+        (VARIABLE, &key),
+    ];
+    is_encrypted(start(&all).await);
+    fs::rename(&key, &moved).unwrap();
+    assert_eq!(start(&[]).await, None);
+    fs::rename(&moved, &key).unwrap();
+    is_encrypted(start(&[]).await);
+    fs::rename(&key, &moved).unwrap();
+    is_encrypted(start(&[(VARIABLE, &moved)]).await);
+    is_encrypted(start(&[]).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_embedded_node_takes_its_key_from_the_environment() {
     let dir = TempDir::new().unwrap();
     let ((key, id), data) = (new_key(&dir, "key"), within(&dir, "data"));

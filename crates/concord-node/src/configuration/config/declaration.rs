@@ -40,13 +40,23 @@ impl Config {
     pub fn declares(&self) -> bool {
         self.replaces_safeguards()
             || self.auth != AuthMode::Unset
+            || self.backup != BackupConfig::default()
             || self.memory_bytes.is_some()
             || self.store_bytes_max.is_some()
     }
 
-    /// Returns whether these settings replace the recorded audit log and backups. A capacity or an `auth.mode` does not.
+    /// Returns whether these settings replace the recorded audit log and backups. A capacity, an `auth.mode` or a key
+    /// does not.
     pub(crate) fn replaces_safeguards(&self) -> bool {
-        self.is_declared || self.is_member() || self.audit.is_some() || self.backup != BackupConfig::default()
+        let without_keys = BackupConfig {
+            encryption_key_file: None,
+            encryption_key: None,
+            ..self.backup.clone()
+        };
+        self.is_declared
+            || self.is_member()
+            || self.audit.is_some()
+            || without_keys != BackupConfig::default()
     }
 
     /// Returns whether a node with these settings can belong to a cluster with other nodes.

@@ -31,9 +31,12 @@ impl Sources {
         place.cloned().unwrap_or(SettingSource::Code)
     }
 
-    /// Returns whether there is a configuration file, or an explicit setting for audit or backups.
+    /// Returns whether there is a configuration file, or an explicit setting for audit or backups other than their key.
     fn declare(&self) -> bool {
-        let is_safeguard = |key: &str| key.starts_with("audit.") || key.starts_with("backup.");
+        let is_safeguard = |key: &str| {
+            key.starts_with("audit.")
+                || (key.starts_with("backup.") && !key.starts_with("backup.encryption_key"))
+        };
         self.0
             .iter()
             .any(|(key, source)| is_safeguard(key) || matches!(source, SettingSource::File { .. }))

@@ -36,7 +36,7 @@ pub(crate) enum RecordUse {
     /// The process is the program, and records its own settings.
     #[default]
     Replaces,
-    /// The process is the program, with its own capacity and `auth.mode`. It continues the recorded audit log and backups.
+    /// The process is the program, with its own capacity, `auth.mode` and key. It continues the recorded audit log and backups.
     KeepsSafeguards,
     /// The process is a program that continues the recorded declaration.
     Continues,

@@ -120,7 +120,8 @@ impl AuditNeeds {
             Some(secret) => Ok(Some(secret)),
             None => Err(format!(
                 "the program seals its audit log with a secret that this process lacks (audit.secret_file{}): name \
-                 its file in CONCORD_AUDIT_SECRET_FILE",
+                 its file in CONCORD_AUDIT_SECRET_FILE. An application then also needs all its other settings for the \
+                 audit log and the backups",
                 self.secret_file
                     .as_ref()
                     .map(|file| format!(" = {file}"))

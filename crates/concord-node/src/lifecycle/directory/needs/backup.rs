@@ -98,7 +98,8 @@ impl BackupNeeds {
             self.dir = dir;
             self.bucket = bucket;
         }
-        if self.key_id.is_none() {
+        // A process that could not reach the key still knows its id.
+        if self.key_id.is_none() || (self.key_id == key_id && self.key_file.is_none()) {
             self.key_id = key_id;
             self.key_file = key_file;
         }

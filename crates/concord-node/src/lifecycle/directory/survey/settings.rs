@@ -3,7 +3,7 @@
 //! | process | its settings | continues |
 //! | --- | --- | --- |
 //! | a program with a declaration | its own | the audit log and the backups of `concord.toml`, if it has none |
-//! | a program that declares only a capacity or `auth.mode` | its own | the audit log and the backups of `concord.toml`, or without that file those of the last program |
+//! | a program that declares only a capacity, `auth.mode` or a key | its own | the audit log and the backups of `concord.toml`, or without that file those of the last program |
 //! | a program with defaults, a guest | its own | all that the directory declares |
 //! | the server with `concord.toml` | that file | the audit log and the backups of another program, if it has none |
 //! | a command, a stand-in | only secrets, memory and timeout | all that the directory declares |
@@ -35,7 +35,7 @@ enum Source {
     OtherProgram,
     /// No declaration is recorded, so only the folders show what the last program had.
     Folders,
-    /// The process states only a capacity or `auth.mode`. It continues the audit log and the backups of this declaration.
+    /// The process states only a capacity, `auth.mode` or a key. It continues the audit log and the backups of this declaration.
     Safeguards(Box<Needs>),
     /// The process continues this declaration, and `concord.toml` after it.
     Declaration(Box<Needs>),
@@ -155,7 +155,10 @@ impl Survey {
             Source::File => self.add_file(&secrets),
             Source::OtherProgram => self.add_other_program(&secrets),
             Source::Folders => self.follow_folders(own),
-            Source::Safeguards(needs) => self.add_lacking(&needs, &secrets),
+            Source::Safeguards(needs) => {
+                self.follow_audit(&needs, &secrets);
+                self.follow_backups(&needs, &secrets);
+            }
             Source::Declaration(needs) => {
                 self.follow_record(&needs, &secrets);
                 self.add_file(&secrets);
