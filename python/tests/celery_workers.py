@@ -86,15 +86,18 @@ class Shop:
     def wait_until_ready(self, workers=1):
         wait_for(lambda: len(self.app.control.ping(timeout=1, limit=workers)) == workers)
 
+    def _lines(self, name):
+        """Returns the complete lines of a trace. A worker may be writing the last one."""
+        path = self.traces / name
+        return path.read_text().split("\n")[:-1] if path.exists() else []
+
     def starts(self, name):
         """Returns for each start of a task whether it was redelivered."""
-        path = self.traces / name
-        return [line == "True" for line in path.read_text().split()] if path.exists() else []
+        return [line == "True" for line in self._lines(name)]
 
     def runs(self):
         """Returns the id and the retry of each start of the task `grow`."""
-        path = self.traces / "runs"
-        return [tuple(line.split()) for line in path.read_text().splitlines()] if path.exists() else []
+        return [tuple(line.split()) for line in self._lines("runs")]
 
     def open_gate(self, name="gate"):
         (self.traces / name).touch()
