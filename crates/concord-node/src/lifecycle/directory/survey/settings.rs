@@ -3,7 +3,7 @@
 //! | process | its settings | continues |
 //! | --- | --- | --- |
 //! | a program with a declaration | its own | the audit log and the backups of `concord.toml`, if it has none |
-//! | a program that declares only a capacity, `auth.mode` or a key | its own | the audit log and the backups of `concord.toml`, or without that file those of the last program |
+//! | a program that declares only a capacity, `auth.mode` or a key | its own | the same, or without that file those of the last program |
 //! | a program with defaults, a guest | its own | all that the directory declares |
 //! | the server with `concord.toml` | that file | the audit log and the backups of another program, if it has none |
 //! | a command, a stand-in | only secrets, memory and timeout | all that the directory declares |
