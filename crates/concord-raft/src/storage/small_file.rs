@@ -117,11 +117,22 @@ pub(crate) fn temporary_name(path: &Path) -> PathBuf {
 
 /// Makes renames and removals in the directory of `path` durable.
 pub(crate) fn sync_parent(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
-    sync_directory(disk, path.parent().unwrap_or(Path::new(".")))
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    sync_directory(disk, parent.unwrap_or(Path::new(".")))
 }
 
 /// Makes renames and removals in `directory` durable, also those of a process that ended before it synced them.
 pub(crate) fn sync_directory(disk: &dyn Disk, directory: &Path) -> Result<(), StorageError> {
     disk.sync_dir(directory)
         .map_err(|e| StorageError::io("sync directory", directory, 0, e))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parent_of_a_single_name_is_the_working_directory() {
+        sync_parent(&crate::os::OsDisk, Path::new("backups")).unwrap();
+    }
 }
