@@ -21,6 +21,7 @@ use crate::cluster::alone;
 use crate::process::{Cluster, eventually, run, status, succeeded};
 
 const MIB: usize = 1 << 20;
+const MEMORY_MIB: u64 = 512;
 /// The size of a store that fits twice.
 const COPYABLE: u64 = 128 << 20;
 /// 500 values of this size are the largest write beside this store.
@@ -63,7 +64,9 @@ impl Full {
         let mut cluster = Cluster::of(3);
         for node in &mut cluster.nodes {
             node.settings("[timing]\nelection_min = \"3s\"\nelection_max = \"6s\"\n");
-            let mut limited = node.command_limited("ulimit -d 524288");
+            // `RLIMIT_DATA` would count addresses, which the plan does not bound. `assert_alive` checks the memory in use.
+            let mut limited = node.command();
+            limited.env("CONCORD_LIMITS_MEMORY_BYTES", format!("{MEMORY_MIB}MiB"));
             limited.env("CONCORD_REQUEST_TIMEOUT", "120s");
             node.start_as(limited);
         }
@@ -282,7 +285,7 @@ impl Full {
         assert!(refused.contains("items and fields"), "{refused}");
     }
 
-    /// Checks that every node has applied all writes, and prints the most memory that each has used so far.
+    /// Checks that every node has applied all writes, and has never used more than its memory.
     async fn assert_alive(&mut self, after: &str, began: Instant) {
         let mut peaks = Vec::new();
         for (node, db) in self.cluster.nodes.iter_mut().zip(&self.all) {
@@ -294,6 +297,7 @@ impl Full {
             peaks.push(peak.unwrap().parse::<u64>().unwrap() >> 10);
         }
         println!("{after}: {:.1?}, peaks of {peaks:?} MiB", began.elapsed());
+        assert!(peaks.iter().all(|peak| *peak < MEMORY_MIB), "after {after}");
     }
 }
 
