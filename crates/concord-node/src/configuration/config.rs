@@ -166,6 +166,10 @@ pub struct Config {
     /// Whether the settings are a declaration even if they are defaults: see [`Config::declared()`].
     #[doc(hidden)]
     pub is_declared: bool,
+    /// The loaded settings of the audit log and the backups. Their fields do not tell a stated default from an omitted one.
+    pub(crate) named_safeguards: Vec<&'static str>,
+    /// The access key in the variables of AWS, for a bucket that the process continues.
+    pub(crate) access_key: Option<S3Credentials>,
     /// The file `concord.toml` of the directory, if this process has read it.
     #[doc(hidden)]
     pub settings_file: Option<Arc<declaration::SettingsFile>>,
@@ -361,6 +365,8 @@ impl Config {
             is_on_demand: false,
             is_etcd: false,
             is_declared: false,
+            named_safeguards: Vec::new(),
+            access_key: None,
             settings_file: None,
             keeps_machine_version: false,
             keeps_relative_paths: false,

@@ -7,6 +7,7 @@ mod manual;
 mod mistakes;
 mod openers;
 mod rules;
+mod safeguards;
 mod scripts;
 mod serve;
 mod server;

@@ -54,3 +54,24 @@ async fn a_node_reads_its_keys_again_and_a_denied_read_ends_its_proof() {
     server.fail(None);
     health(node, 0, "ok           archive").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn i34_a_start_continues_the_recorded_bucket_with_the_variables_of_aws() {
+    let (dir, server) = (tempfile::tempdir().unwrap(), Server::start().await);
+    let first = super::open(dir.path(), &server).await;
+    first.put("k", 1).await.unwrap();
+    first.backups().create().await.unwrap();
+    first.shutdown().await.unwrap();
+    let variables = [
+        ("CONCORD_DATA_DIR", dir.path().to_str().unwrap()),
+        ("CONCORD_AUDIT_ENABLED", "true"),
+        ("AWS_ACCESS_KEY_ID", KEY_ID),
+        ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
+    ];
+    let setup = concord_kv::setup::Setup::from_variables(variables).unwrap();
+    let db = setup.start().await.unwrap();
+    db.put("k", 2).await.unwrap();
+    db.backups().create().await.unwrap();
+    assert_eq!(db.backups().list().await.unwrap().len(), 2);
+    db.shutdown().await.unwrap();
+}

@@ -26,9 +26,9 @@ impl SettingsFile {
 
 impl Config {
     /// Makes these settings replace those that the last program has recorded in the directory, even if they are all
-    /// defaults. Use it to turn off the last of backups, archive and audit log.
+    /// defaults. Use it to turn off scheduled backups, the archive or the audit log.
     ///
-    /// Without this, a program that sets none of these, and no peers, continues the recorded ones.
+    /// Without this, a program without peers continues each of these that it does not set.
     #[must_use]
     pub fn declared(mut self) -> Self {
         self.is_declared = true;
@@ -38,25 +38,27 @@ impl Config {
     /// Returns whether these settings say anything about their directory.
     #[doc(hidden)]
     pub fn declares(&self) -> bool {
-        self.replaces_safeguards()
-            || self.auth != AuthMode::Unset
+        self.auth != AuthMode::Unset || self.declares_more_than_mode()
+    }
+
+    /// Returns whether these settings say more about their directory than an `auth.mode`.
+    pub(crate) fn declares_more_than_mode(&self) -> bool {
+        self.is_complete()
+            || self.audit.is_some()
             || self.backup != BackupConfig::default()
+            || !self.named_safeguards.is_empty()
             || self.memory_bytes.is_some()
             || self.store_bytes_max.is_some()
     }
 
-    /// Returns whether these settings replace the recorded audit log and backups. A capacity, an `auth.mode` or a key
-    /// does not.
-    pub(crate) fn replaces_safeguards(&self) -> bool {
-        let without_keys = BackupConfig {
-            encryption_key_file: None,
-            encryption_key: None,
-            ..self.backup.clone()
-        };
-        self.is_declared
-            || self.is_member()
-            || self.audit.is_some()
-            || without_keys != BackupConfig::default()
+    /// Returns whether a variable, a flag or a file has this setting of the audit log or the backups.
+    pub(crate) fn names(&self, setting: &str) -> bool {
+        self.named_safeguards.contains(&setting)
+    }
+
+    /// Returns whether these settings turn off each safeguard of the last program that they lack.
+    pub(crate) const fn is_complete(&self) -> bool {
+        self.is_declared || self.is_member()
     }
 
     /// Returns whether a node with these settings can belong to a cluster with other nodes.

@@ -31,15 +31,11 @@ impl Sources {
         place.cloned().unwrap_or(SettingSource::Code)
     }
 
-    /// Returns whether there is a configuration file, or an explicit setting for audit or backups other than their key.
-    fn declare(&self) -> bool {
-        let is_safeguard = |key: &str| {
-            key.starts_with("audit.")
-                || (key.starts_with("backup.") && !key.starts_with("backup.encryption_key"))
-        };
+    /// Returns whether a setting comes from a configuration file.
+    fn has_file(&self) -> bool {
         self.0
-            .iter()
-            .any(|(key, source)| is_safeguard(key) || matches!(source, SettingSource::File { .. }))
+            .values()
+            .any(|source| matches!(source, SettingSource::File { .. }))
     }
 }
 
@@ -139,7 +135,10 @@ impl Layers {
             etcd.http = clients.clone();
         }
         values.node.note_named_sizes(|key| self.has(key));
-        values.node.is_declared = self.sources.declare();
+        values.node.is_declared = self.sources.has_file();
+        let is_safeguard = |key: &&str| key.starts_with("audit.") || key.starts_with("backup.");
+        values.node.named_safeguards = self.keys().filter(is_safeguard).collect();
+        values.node.access_key = s3::keys_of_environment(self, None).ok();
         Ok(values)
     }
 

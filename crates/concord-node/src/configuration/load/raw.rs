@@ -102,6 +102,14 @@ impl Raw {
         }
     }
 
+    /// Parses a duration greater than zero, or `false` for none.
+    pub(super) fn duration_or_false(&self) -> Result<Option<Duration>, String> {
+        if self.boolean() == Ok(false) {
+            return Ok(None);
+        }
+        self.duration().map(Some)
+    }
+
     /// Returns a warning for a duration without a unit that is so small that it probably means hours or days.
     pub(super) fn missing_unit(&self) -> Option<String> {
         let (Self::Text(text) | Self::Number(text)) = self else {

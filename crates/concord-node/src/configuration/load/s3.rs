@@ -67,7 +67,10 @@ fn credentials(layers: &Layers) -> Result<S3Credentials, ConfigError> {
     }
 }
 
-fn keys_of_environment(layers: &Layers, token: Option<Secret>) -> Result<S3Credentials, ConfigError> {
+pub(super) fn keys_of_environment(
+    layers: &Layers,
+    token: Option<Secret>,
+) -> Result<S3Credentials, ConfigError> {
     let (Some(id), Some(secret)) = (layers.credential(AWS_KEY_ID), layers.credential(AWS_KEY)) else {
         let reason = format!(
             "a bucket needs credentials. Set it with {KEY_FILE}, or the variables {AWS_KEY_ID} and {AWS_KEY}, or \

@@ -1,6 +1,7 @@
 //! In whose name a node runs. No user sets this: it follows from how a process has come to its directory.
 
 use concord_core::ids::Millis;
+use serde::{Deserialize, Serialize};
 
 use super::role::Role;
 
@@ -28,6 +29,19 @@ pub(crate) struct RunMode {
     pub(crate) backups_gap: Option<String>,
     /// The id of the key with which the program encrypts its backups.
     pub(crate) key_id: Option<String>,
+    /// Whether this start should continue the audit log of the last program, and cannot.
+    pub(crate) lacks_audit: bool,
+    pub(crate) from_file: FromFile,
+}
+
+/// What a program leaves to `concord.toml`. Its next start takes that from the file and not from the record, so each edit applies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct FromFile {
+    pub(crate) audit: bool,
+    pub(crate) schedule: bool,
+    pub(crate) archive: bool,
+    pub(crate) memory: bool,
 }
 
 /// What a node does with the record of the program's settings.
@@ -36,7 +50,7 @@ pub(crate) enum RecordUse {
     /// The process is the program, and records its own settings.
     #[default]
     Replaces,
-    /// The process is the program, with its own capacity, `auth.mode` and key. It continues the recorded audit log and backups.
+    /// The process is the program, with its own settings. It continues each recorded safeguard that they do not name.
     KeepsSafeguards,
     /// The process is a program that continues the recorded declaration.
     Continues,

@@ -23,6 +23,7 @@ use super::copy::of_original;
 use super::manifest::{absolute, root_of};
 use crate::backups::location::DIRECTORY as BACKUPS;
 use crate::configuration::config::{AuthMode, Config};
+use crate::configuration::settings::run_mode::FromFile;
 use crate::memory::files::FilesInMemory;
 use crate::os;
 
@@ -55,6 +56,9 @@ pub(super) struct Needs {
     pub(super) segment_bytes: u64,
     pub(super) audit: Option<AuditNeeds>,
     pub(super) backup: BackupNeeds,
+    /// Only in the record of a program. Release 0.11 does not record this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) from_file: Option<FromFile>,
     /// The size of what the settings leave unused. It grows only if a program of an earlier release uses it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     unused_audit_bytes: Option<u64>,
@@ -95,6 +99,7 @@ impl Needs {
                 .as_ref()
                 .map(|audit| AuditNeeds::of(audit, &data_dir)),
             backup: BackupNeeds::of(&config.backup, key_id, &data_dir),
+            from_file: None,
             unused_audit_bytes: None,
             unused_archive_bytes: None,
         }
@@ -105,6 +110,30 @@ impl Needs {
         let has_archive = self.backup.continuous || self.from_archive;
         self.unused_audit_bytes = self.audit.is_none().then(|| audit_bytes(data_dir));
         self.unused_archive_bytes = (!has_archive).then(|| archive_bytes(data_dir));
+    }
+
+    /// Returns these needs with only the backups that a start continues.
+    pub(super) fn backups_left_by(&self, start: &Config) -> Self {
+        Self {
+            audit: None,
+            backup: self.backup.left_by(start, self.from_file.unwrap_or_default()),
+            ..self.clone()
+        }
+    }
+
+    /// Keeps the safeguards of the last program that a start should continue, but cannot reach.
+    pub(super) fn keep_unreached(&mut self, program: &Self, start: &Config, data_dir: &Path) {
+        let mut left = program.backups_left_by(start);
+        if start.run_mode.backups_gap.is_none() {
+            left.backup = BackupNeeds::default();
+        } else if left.backup != BackupNeeds::default() {
+            self.backup.keep_unreached(&left.backup);
+        }
+        if start.run_mode.lacks_audit {
+            left.audit.clone_from(&program.audit);
+            self.audit.clone_from(&program.audit);
+        }
+        self.keep_original(&left, data_dir);
     }
 
     /// Returns the needs of a process that runs no node.
@@ -173,6 +202,13 @@ impl Needs {
         self.requires_tokens |= program.requires_tokens;
         self.audit = self.audit.or_else(|| program.audit.clone());
         self.backup.continue_from(&program.backup);
+        let both = self.from_file.zip(program.from_file);
+        self.from_file = both.map(|(own, program)| FromFile {
+            audit: own.audit || program.audit,
+            schedule: own.schedule || program.schedule,
+            archive: own.archive || program.archive,
+            memory: program.memory,
+        });
         self.keep_original(program, data_dir);
         self
     }

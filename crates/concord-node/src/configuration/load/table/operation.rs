@@ -104,8 +104,8 @@ rows! {
         "file with the keys that encrypt backups and the archive, one on each line; the first encrypts, and all decrypt. `concord backup new-key` makes one; set it on every node";
     "backup.encryption_key": secret => (node.backup.encryption_key),
         "the same keys, separated by commas, for a platform that passes secrets as variables; instead of `backup.encryption_key_file`";
-    "backup.interval": duration => (node.backup.interval),
-        "the leader creates a backup when the newest one is this old";
+    "backup.interval": duration_or_false => (node.backup.interval),
+        "the leader creates a backup when the newest one is this old; `false` turns the schedule off";
     "backup.keep_count": count => (node.backup.keep_count),
         "after each new backup, keep only this many of the newest complete backups; with `backup.keep_days`, a backup stays only if it is within both limits";
     "backup.keep_days": integer => (node.backup.keep_days),

@@ -7,7 +7,7 @@ use concord_audit::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
 use serde::{Deserialize, Serialize};
 
 use super::{Folder, Here, absolute, millis, text_of};
-use crate::configuration::config::Secret;
+use crate::configuration::config::{Config, Secret};
 
 /// The settings of the audit log, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -90,18 +90,46 @@ impl AuditNeeds {
         Ok(audit)
     }
 
-    /// Fills in the folder and the secret if the settings of a guest lack them, or returns why it cannot.
+    /// Fills in what the settings of a guest lack, or returns why it cannot.
     pub(in crate::lifecycle::directory) fn complete(
         &self,
         mut audit: AuditConfig,
+        guest: &Config,
         here: Here<'_>,
     ) -> Result<AuditConfig, String> {
         if audit.dir.is_none() {
             audit.dir = Some(self.dir.reach("audit.dir", here)?);
         }
+        self.protect(audit, guest, here)
+    }
+
+    /// Fills in what the audit log of a start omits, if a default would delete lines or protect them less. Returns why the
+    /// start cannot seal the log.
+    pub(in crate::lifecycle::directory) fn protect(
+        &self,
+        mut audit: AuditConfig,
+        start: &Config,
+        here: Here<'_>,
+    ) -> Result<AuditConfig, String> {
+        let defaults = AuditConfig::new();
+        // The default folder loses no line, so it replaces one that is gone or belongs to another directory.
+        if audit.dir.is_none() && self.dir.path != Self::DEFAULT_DIR {
+            audit.dir = self.dir.reach("audit.dir", here).ok();
+        }
         if audit.secret.is_none() {
             audit.secret = self.secret(None)?;
             audit.secret_file = self.secret_file.as_ref().map(PathBuf::from);
+        }
+        if self.hashes_keys && !start.names("audit.key_mode") {
+            audit.key_mode = AuditKeyMode::Hash;
+        }
+        // Zero means no limit.
+        let longer = |recorded: u64, default: u64| if recorded == 0 { 0 } else { recorded.max(default) };
+        if audit.retention_days == defaults.retention_days && !start.names("audit.retention_days") {
+            audit.retention_days = longer(self.retention_days, defaults.retention_days);
+        }
+        if audit.retention_bytes == defaults.retention_bytes && !start.names("audit.retention_bytes") {
+            audit.retention_bytes = longer(self.retention_bytes, defaults.retention_bytes);
         }
         Ok(audit)
     }
@@ -120,8 +148,7 @@ impl AuditNeeds {
             Some(secret) => Ok(Some(secret)),
             None => Err(format!(
                 "the program seals its audit log with a secret that this process lacks (audit.secret_file{}): name \
-                 its file in CONCORD_AUDIT_SECRET_FILE. An application then also needs all its other settings for the \
-                 audit log and the backups",
+                 its file in CONCORD_AUDIT_SECRET_FILE. An application also needs CONCORD_AUDIT_ENABLED=true",
                 self.secret_file
                     .as_ref()
                     .map(|file| format!(" = {file}"))

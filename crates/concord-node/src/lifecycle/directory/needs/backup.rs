@@ -6,7 +6,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Folder, Here, absolute, millis, of_original, text_of};
-use crate::configuration::config::{BackupConfig, S3Config, S3Credentials};
+use crate::configuration::config::{BackupConfig, Config, S3Config, S3Credentials};
+use crate::configuration::settings::run_mode::FromFile;
 
 /// The settings of backups, without their keys and credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -85,7 +86,7 @@ impl BackupNeeds {
             archive_interval_ms,
             archive_check_interval_ms,
             archive_bytes_max,
-        } = program.clone();
+        } = program.with_retention_for(self);
         self.continuous |= continuous;
         self.interval_ms = self.interval_ms.or(interval_ms);
         self.keep_count = self.keep_count.or(keep_count);
@@ -94,7 +95,7 @@ impl BackupNeeds {
         self.archive_interval_ms = self.archive_interval_ms.or(archive_interval_ms);
         self.archive_check_interval_ms = self.archive_check_interval_ms.or(archive_check_interval_ms);
         self.archive_bytes_max = self.archive_bytes_max.or(archive_bytes_max);
-        if self.dir.is_none() && self.bucket.is_none() {
+        if !self.has_location() {
             self.dir = dir;
             self.bucket = bucket;
         }
@@ -103,6 +104,76 @@ impl BackupNeeds {
             self.key_id = key_id;
             self.key_file = key_file;
         }
+    }
+
+    /// Returns the part of these settings that a start continues. `from_file` says which of them `concord.toml` had added.
+    pub(super) fn left_by(&self, start: &Config, from_file: FromFile) -> Self {
+        let own = Self::of(&start.backup, None, &absolute(&start.data_dir));
+        let names_schedule = own.interval_ms.is_some() || start.names("backup.interval");
+        let names_archive = own.continuous || start.names("backup.continuous");
+        let mut left = self.clone();
+        if names_schedule || from_file.schedule {
+            left.interval_ms = None;
+        }
+        left.continuous &= !names_archive && !from_file.archive;
+        // The location and the key continue with a safeguard that uses them.
+        let has_ended = (names_schedule || names_archive) && !own.is_regular() && !own.has_location();
+        let is_of_file = from_file.schedule || from_file.archive;
+        if !left.is_regular() && (has_ended || is_of_file || own.leaves(self)) {
+            return Self::default();
+        }
+        if left.interval_ms.is_none() {
+            left.end_retention_of_backups();
+        }
+        if !left.continuous {
+            left.archive_interval_ms = None;
+            left.archive_check_interval_ms = None;
+            left.end_short_retention_of_archive();
+        }
+        left
+    }
+
+    /// Returns these settings without a retention that would delete what the settings `own` keep, or files of another location.
+    fn with_retention_for(&self, own: &Self) -> Self {
+        let mut kept = self.clone();
+        if own.leaves(self) || own.keep_count.is_some() || own.keep_days.is_some() {
+            kept.end_retention_of_backups();
+        }
+        if own.archive_keep_ms.is_some() {
+            kept.archive_bytes_max = None;
+        } else if own.leaves(self) || own.archive_bytes_max.is_some() {
+            kept.end_short_retention_of_archive();
+        }
+        kept
+    }
+
+    const fn end_retention_of_backups(&mut self) {
+        self.keep_count = None;
+        self.keep_days = None;
+    }
+
+    /// A retention above the default stays, with its size limit, because the default would delete what it has kept.
+    fn end_short_retention_of_archive(&mut self) {
+        if self.archive_keep_ms <= Some(millis(BackupConfig::ARCHIVE_KEEP_DEFAULT)) {
+            self.archive_keep_ms = None;
+            self.archive_bytes_max = None;
+        }
+    }
+
+    /// Keeps backups that a start could not continue. It has written nothing, so its own location does not count.
+    pub(super) fn keep_unreached(&mut self, left: &Self) {
+        self.dir = None;
+        self.bucket = None;
+        self.continue_from(left);
+    }
+
+    pub(in crate::lifecycle::directory) const fn has_location(&self) -> bool {
+        self.dir.is_some() || self.bucket.is_some()
+    }
+
+    /// Returns whether these settings name another location than that of `earlier`.
+    fn leaves(&self, earlier: &Self) -> bool {
+        self.has_location() && !self.has_location_of(earlier)
     }
 
     /// Returns whether a node with these settings writes to their location by itself.
@@ -125,18 +196,20 @@ impl BackupNeeds {
     }
 
     /// Fills in each setting that `backup` lacks, or returns why this process cannot. `supplied` may have the key, and
-    /// the credentials of the bucket.
+    /// the credentials of the bucket. `access_key` is for a bucket that has no others.
     pub(in crate::lifecycle::directory) fn complete(
         &self,
         mut backup: BackupConfig,
         supplied: &BackupConfig,
+        access_key: Option<&S3Credentials>,
         here: Here<'_>,
     ) -> Result<BackupConfig, String> {
+        let retention = self.with_retention_for(&Self::of(&backup, None, here.data_dir));
         if backup.dir.is_none() && backup.s3.is_none() {
             let (dir, bucket) = (self.dir.as_ref(), self.bucket.as_ref());
             backup.dir = dir.map(|dir| dir.reach("backup.dir", here)).transpose()?;
             backup.s3 = bucket
-                .map(|bucket| bucket.reach(supplied.s3.as_ref(), here))
+                .map(|bucket| bucket.reach(supplied.s3.as_ref(), access_key, here))
                 .transpose()?;
         }
         if let (Some(id), None, None) = (&self.key_id, &backup.encryption_key_file, &backup.encryption_key) {
@@ -150,15 +223,15 @@ impl BackupNeeds {
             dir: backup.dir,
             s3: backup.s3,
             interval: backup.interval.or(length(self.interval_ms)),
-            keep_count: backup.keep_count.or(self.keep_count),
-            keep_days: backup.keep_days.or(self.keep_days),
+            keep_count: backup.keep_count.or(retention.keep_count),
+            keep_days: backup.keep_days.or(retention.keep_days),
             continuous: backup.continuous || self.continuous,
-            archive_keep: backup.archive_keep.or(length(self.archive_keep_ms)),
+            archive_keep: backup.archive_keep.or(length(retention.archive_keep_ms)),
             archive_interval: backup.archive_interval.or(length(self.archive_interval_ms)),
             archive_check_interval: backup
                 .archive_check_interval
                 .or(length(self.archive_check_interval_ms)),
-            archive_bytes_max: backup.archive_bytes_max.or(self.archive_bytes_max),
+            archive_bytes_max: backup.archive_bytes_max.or(retention.archive_bytes_max),
             encryption_key_file: backup.encryption_key_file,
             encryption_key: backup.encryption_key,
         })
@@ -205,7 +278,12 @@ impl Bucket {
         }
     }
 
-    fn reach(&self, supplied: Option<&S3Config>, here: Here<'_>) -> Result<S3Config, String> {
+    fn reach(
+        &self,
+        supplied: Option<&S3Config>,
+        access_key: Option<&S3Credentials>,
+        here: Here<'_>,
+    ) -> Result<S3Config, String> {
         let setting = format!("backup.s3.url ({})", self.url);
         if !here.is_original {
             return Err(of_original(&setting));
@@ -218,6 +296,7 @@ impl Bucket {
         let credentials = match supplied {
             Some(supplied) => supplied.credentials.clone(),
             None if self.has_platform_credentials => S3Credentials::Platform,
+            None if let Some(access_key) = access_key => access_key.clone(),
             None => {
                 return Err(format!(
                     "this process has no credentials for {setting}: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \

@@ -130,14 +130,12 @@ impl Keeper {
     /// Returns the program of the directory from this start on. `own` are the needs of this node.
     fn program_with(&self, mut own: Needs, config: &Config, found: &Found) -> Needs {
         let declared = Declarations::of(&self.data_dir, found, config.settings_file.as_deref());
+        own.from_file = Some(config.run_mode.from_file);
         match (config.run_mode.record, declared.first(), found.needs()) {
             (RecordUse::Continues, Some(program), _) => own = own.continuing(program, &self.data_dir),
             (RecordUse::KeepsSafeguards, Some(program), _) => {
-                let memory_bytes = own.memory_bytes;
-                let requires_tokens = own.requires_tokens;
-                own = own.continuing(program, &self.data_dir);
-                own.memory_bytes = memory_bytes;
-                own.requires_tokens = requires_tokens;
+                own.keep_unreached(program, config, &self.data_dir);
+                warn_of_dropped(&program.dropped_by(&own));
             }
             (RecordUse::Replaces | RecordUse::Keeps, _, Some(program)) => {
                 warn_of_dropped(&program.dropped_by(&own));

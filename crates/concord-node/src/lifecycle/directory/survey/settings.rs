@@ -2,8 +2,8 @@
 //!
 //! | process | its settings | continues |
 //! | --- | --- | --- |
-//! | a program with a declaration | its own | the audit log and the backups of `concord.toml`, if it has none |
-//! | a program that declares only a capacity, `auth.mode` or a key | its own | the same, or without that file those of the last program |
+//! | a program with a settings file, peers or `declared()` | its own | the audit log and the backups of `concord.toml`, if it has none |
+//! | a program with any other declaration | its own | the same, and then each safeguard of the last program that neither names |
 //! | a program with defaults, a guest | its own | all that the directory declares |
 //! | the server with `concord.toml` | that file | the audit log and the backups of another program, if it has none |
 //! | a command, a stand-in | only secrets, memory and timeout | all that the directory declares |
@@ -14,8 +14,10 @@ use concord_raft::os::OsDisk;
 
 use super::Survey;
 use crate::backups::location;
-use crate::configuration::config::{AuditConfig, AuthMode, BackupConfig, Config};
-use crate::configuration::settings::run_mode::RecordUse;
+use crate::configuration::config::{
+    AuditConfig, AuditFailure, AuthMode, BackupConfig, Config, S3Credentials,
+};
+use crate::configuration::settings::run_mode::{FromFile, RecordUse};
 use crate::lifecycle::directory::Role;
 use crate::lifecycle::directory::copy::has_live_original;
 use crate::lifecycle::directory::declared::has_file;
@@ -35,7 +37,7 @@ enum Source {
     OtherProgram,
     /// No declaration is recorded, so only the folders show what the last program had.
     Folders,
-    /// The process states only a capacity, `auth.mode` or a key. It continues the audit log and the backups of this declaration.
+    /// The same as `File`. The process then continues each safeguard of this last program that neither names.
     Safeguards(Box<Needs>),
     /// The process continues this declaration, and `concord.toml` after it.
     Declaration(Box<Needs>),
@@ -47,6 +49,7 @@ enum Source {
 struct Secrets<'a> {
     audit: Option<&'a AuditConfig>,
     backup: BackupConfig,
+    access_key: Option<&'a S3Credentials>,
 }
 
 impl<'a> Secrets<'a> {
@@ -64,6 +67,7 @@ impl<'a> Secrets<'a> {
         Self {
             audit: own.audit.as_ref().or(file.and_then(|file| file.audit.as_ref())),
             backup,
+            access_key: own.access_key.as_ref(),
         }
     }
 }
@@ -74,6 +78,7 @@ impl Survey {
         let role = self.facts.role;
         let source = self.source(own);
         let record = record_with(role, &source);
+        self.config.run_mode.from_file = self.left_to_file(own);
         self.add_settings(source, own);
         let is_program = matches!(record, RecordUse::Replaces | RecordUse::KeepsSafeguards);
         // A server that stands in keeps the machine version, because the application may have an older release.
@@ -117,7 +122,7 @@ impl Survey {
         if own.is_of_file() {
             return Source::Nothing;
         }
-        if own.replaces_safeguards() {
+        if own.is_complete() {
             return Source::File;
         }
         let Some(needs) = self.continued_by_defaults() else {
@@ -126,8 +131,9 @@ impl Survey {
         if !own.declares() {
             return Source::Declaration(Box::new(needs));
         }
-        // The record also has what the last start took from `concord.toml`. The file comes first, so that each edit applies.
-        if self.declared.of_file().is_some() {
+        // A record of release 0.11 does not tell the settings of its program from those of the file.
+        let may_be_of_file = needs.role() == Role::Server || needs.from_file.is_none();
+        if may_be_of_file && self.declared.of_file().is_some() {
             return Source::File;
         }
         Source::Safeguards(Box::new(needs))
@@ -155,9 +161,10 @@ impl Survey {
             Source::File => self.add_file(&secrets),
             Source::OtherProgram => self.add_other_program(&secrets),
             Source::Folders => self.follow_folders(own),
-            Source::Safeguards(needs) => {
-                self.follow_audit(&needs, &secrets);
-                self.follow_backups(&needs, &secrets);
+            Source::Safeguards(program) => {
+                self.add_file(&secrets);
+                self.continue_audit(&program, own, &secrets);
+                self.continue_backups(&program, &secrets);
             }
             Source::Declaration(needs) => {
                 self.follow_record(&needs, &secrets);
@@ -167,14 +174,41 @@ impl Survey {
         }
     }
 
+    /// Returns what a process leaves to `concord.toml`.
+    fn left_to_file(&self, own: &Config) -> FromFile {
+        let file = self.declared.of_file();
+        let of_audit = file.filter(|_| own.is_of_file() || own.audit.is_none());
+        let of_backups = file.filter(|file| own.is_of_file() || has_only_key_of(own, file));
+        FromFile {
+            audit: of_audit.is_some_and(|file| file.audit.is_some()),
+            schedule: of_backups.is_some_and(|file| file.backup.interval_ms.is_some()),
+            archive: of_backups.is_some_and(|file| file.backup.continuous),
+            memory: !self.overrules_memory(own),
+        }
+    }
+
+    /// Returns whether another declaration comes before the memory that `concord.toml` states.
+    fn overrules_memory(&self, own: &Config) -> bool {
+        match self.facts.role {
+            Role::Server | Role::ServerGuest | Role::ServerStandIn => false,
+            Role::Application | Role::Guest if own.declares_more_than_mode() => true,
+            // An `auth.mode` says nothing about the memory, also in the record of the last start.
+            Role::Application if own.declares() => {
+                let last = self
+                    .declared
+                    .other_program()
+                    .and_then(|program| program.from_file);
+                self.declared.has_declared_program() && !last.is_some_and(|it| it.memory)
+            }
+            Role::Application | Role::Guest | Role::StandIn | Role::Command => {
+                self.declared.has_declared_program()
+            }
+        }
+    }
+
     /// Returns the memory that `concord.toml` states, if no other declaration comes first and this process has it.
     fn stated_memory(&self, own: &Config) -> Option<u64> {
-        let is_overruled = match self.facts.role {
-            Role::Server | Role::ServerGuest | Role::ServerStandIn => false,
-            Role::Application | Role::Guest => own.declares() || self.declared.has_declared_program(),
-            Role::StandIn | Role::Command => self.declared.has_declared_program(),
-        };
-        if is_overruled {
+        if self.overrules_memory(own) {
             return None;
         }
         let stated = self.declared.file.as_ref()?.memory_bytes?;
@@ -257,16 +291,64 @@ impl Survey {
         if self.config.audit.is_none() && self.facts.audit_gap.is_none() {
             self.follow_audit(needs, secrets);
         }
-        if self.config.backup == BackupConfig::default() && self.config.run_mode.backups_gap.is_none() {
+        if has_only_key_of(&self.config, needs) && self.config.run_mode.backups_gap.is_none() {
             self.follow_backups(needs, secrets);
         }
+    }
+
+    /// Continues the audit log of the last program, unless the start turns it off or `concord.toml` has one.
+    fn continue_audit(&mut self, program: &Needs, own: &Config, secrets: &Secrets<'_>) {
+        let Some(recorded) = &program.audit else { return };
+        let here = program.here(&self.config.data_dir);
+        let is_of_file = program.from_file.is_some_and(|it| it.audit)
+            || self.declared.of_file().is_some_and(|file| file.audit.is_some());
+        let continued = match own.audit.clone() {
+            Some(audit) => recorded.protect(audit, own, here),
+            None if is_of_file || own.names("audit.enabled") => return,
+            None => recorded.reach(secrets.audit, here),
+        };
+        self.config.run_mode.lacks_audit = continued.is_err();
+        self.facts.audit_gap = continued.as_ref().err().cloned();
+        self.config.audit = continued.ok();
+        // Such a program must not serve without its audit log.
+        if own
+            .audit
+            .as_ref()
+            .is_some_and(|audit| audit.on_failure == AuditFailure::Block)
+        {
+            self.facts.conflict = self
+                .facts
+                .conflict
+                .take()
+                .or_else(|| self.facts.audit_gap.clone());
+        }
+    }
+
+    /// Continues the backups of the last program that neither the start nor `concord.toml` names.
+    fn continue_backups(&mut self, program: &Needs, secrets: &Secrets<'_>) {
+        let config = &mut self.config;
+        if config.run_mode.backups_gap.is_some() {
+            return;
+        }
+        // The file means the default location if it names none. Its retention must not prune that of the last program.
+        let from_file = config.run_mode.from_file;
+        if (from_file.schedule || from_file.archive)
+            && config.backup.s3.is_none()
+            && program.backup.has_location()
+        {
+            config
+                .backup
+                .dir
+                .get_or_insert_with(|| config.data_dir.join(location::DIRECTORY));
+        }
+        self.follow_backups(&program.backups_left_by(&self.config), secrets);
     }
 
     fn follow_audit(&mut self, needs: &Needs, secrets: &Secrets<'_>) {
         let Some(audit) = &needs.audit else { return };
         let here = needs.here(&self.config.data_dir);
         let continued = match self.config.audit.clone() {
-            Some(of_guest) => audit.complete(of_guest, here),
+            Some(of_guest) => audit.complete(of_guest, &self.config, here),
             None => audit.reach(secrets.audit, here),
         };
         match continued {
@@ -278,10 +360,10 @@ impl Survey {
     fn follow_backups(&mut self, needs: &Needs, secrets: &Secrets<'_>) {
         let config = &mut self.config;
         let here = needs.here(&config.data_dir);
-        config.run_mode.key_id.clone_from(&needs.backup.key_id);
+        config.run_mode.key_id = needs.backup.key_id.clone().or(config.run_mode.key_id.take());
         match needs
             .backup
-            .complete(config.backup.clone(), &secrets.backup, here)
+            .complete(config.backup.clone(), &secrets.backup, secrets.access_key, here)
         {
             Ok(backup) => config.backup = backup,
             Err(gap) => {
@@ -322,6 +404,21 @@ impl Survey {
         // The program may have an archive elsewhere.
         config.run_mode.keeps_log = is_command;
     }
+}
+
+/// Returns whether a process has no settings for backups, except perhaps the key of this declaration. Another key would mark the
+/// folder of that declaration, whose program could then no longer write there.
+fn has_only_key_of(config: &Config, needs: &Needs) -> bool {
+    let keys = BackupConfig {
+        encryption_key_file: config.backup.encryption_key_file.clone(),
+        encryption_key: config.backup.encryption_key.clone(),
+        ..BackupConfig::default()
+    };
+    let has_same_key = || {
+        let key_id = Needs::without_node(config).backup.key_id;
+        key_id.is_some() && key_id == needs.backup.key_id
+    };
+    config.backup == keys && (keys == BackupConfig::default() || has_same_key())
 }
 
 /// Returns what a process does with the record of the program.
