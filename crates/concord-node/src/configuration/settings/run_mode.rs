@@ -44,6 +44,19 @@ pub(crate) struct FromFile {
     pub(crate) memory: bool,
 }
 
+impl FromFile {
+    pub(crate) const ALL: Self = Self {
+        audit: true,
+        schedule: true,
+        archive: true,
+        memory: true,
+    };
+
+    pub(crate) const fn has_backups(self) -> bool {
+        self.schedule || self.archive
+    }
+}
+
 /// What a node does with the record of the program's settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum RecordUse {

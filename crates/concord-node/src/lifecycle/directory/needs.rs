@@ -114,9 +114,13 @@ impl Needs {
 
     /// Returns these needs with only the backups that a start continues.
     pub(super) fn backups_left_by(&self, start: &Config) -> Self {
+        let data_dir = absolute(&start.data_dir);
+        let here = self.here(&data_dir);
         Self {
             audit: None,
-            backup: self.backup.left_by(start, self.from_file.unwrap_or_default()),
+            backup: self
+                .backup
+                .left_by(start, self.from_file.unwrap_or_default(), here),
             ..self.clone()
         }
     }

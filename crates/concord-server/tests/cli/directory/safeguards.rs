@@ -111,12 +111,11 @@ async fn i34_the_archive_keeps_its_location_its_key_and_a_longer_retention() {
     }
     assert_eq!(backups(&[in_second]).await, json!([second, true, days]));
     assert!(second.join("encrypted.marker").exists());
+    for settings in [&["BACKUP_CONTINUOUS=false"], &[ARCHIVE]] {
+        assert_eq!(backups(settings).await, json!([second, true, days]));
+    }
     // This is how the manual turns encryption off.
     assert_eq!(backups(&[in_third, ARCHIVE]).await, json!([third, false, null]));
-    assert_eq!(
-        backups(&["BACKUP_CONTINUOUS=false"]).await,
-        json!([null, false, null])
-    );
 }
 
 #[tokio::test]
@@ -229,10 +228,11 @@ async fn i34_beside_a_file_a_start_continues_its_own_safeguards_and_follows_each
 }
 
 #[tokio::test]
-async fn i34_the_location_and_the_retention_of_the_file_come_before_the_recorded_ones() {
+async fn i34_the_retention_of_the_file_applies_only_to_its_location() {
     for (of_file, expected) in [
         ("dir = '../first'\nkeep_count = 9", ("first", 9)),
         ("interval = '2h'\nkeep_count = 1", ("backups", 1)),
+        ("keep_count = 1", ("first", 5)),
     ] {
         let root = tempfile::tempdir().unwrap();
         let dir = &root.path().join("data");
@@ -249,6 +249,33 @@ async fn i34_the_location_and_the_retention_of_the_file_come_before_the_recorded
             "{backup}"
         );
     }
+}
+
+#[tokio::test]
+async fn i34_an_application_after_the_server_keeps_its_longer_retentions() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path();
+    load_file(
+        dir,
+        "[audit]\nenabled = true\nretention_days = 365\n[backup]\ncontinuous = true\narchive_keep = '30d'",
+    );
+    for _ in 0..2 {
+        let program = start(dir, &[AUDIT, ARCHIVE]).await;
+        assert_eq!(program["audit"]["retention_days"], 365);
+        assert_eq!(program["backup"]["archive_keep_ms"], 30 * 86_400_000_u64);
+    }
+}
+
+#[tokio::test]
+async fn i34_a_copy_without_backups_leaves_the_folder_of_its_original() {
+    let root = tempfile::tempdir().unwrap();
+    let [old, new, folder] = &["old", "new", "backups"].map(|name| root.path().join(name));
+    start(old, &[&format!("BACKUP_DIR={}", folder.display()), ARCHIVE]).await;
+    copy(old, new);
+    // As on another machine.
+    fs::remove_dir_all(old).unwrap();
+    assert_eq!(safeguards(new, &["BACKUP_CONTINUOUS=false"]).await, "");
+    ok(new, "backup create");
 }
 
 #[tokio::test]

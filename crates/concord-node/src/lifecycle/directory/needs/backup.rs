@@ -107,8 +107,8 @@ impl BackupNeeds {
     }
 
     /// Returns the part of these settings that a start continues. `from_file` says which of them `concord.toml` had added.
-    pub(super) fn left_by(&self, start: &Config, from_file: FromFile) -> Self {
-        let own = Self::of(&start.backup, None, &absolute(&start.data_dir));
+    pub(super) fn left_by(&self, start: &Config, from_file: FromFile, here: Here<'_>) -> Self {
+        let own = Self::of(&start.backup, None, here.data_dir);
         let names_schedule = own.interval_ms.is_some() || start.names("backup.interval");
         let names_archive = own.continuous || start.names("backup.continuous");
         let mut left = self.clone();
@@ -116,10 +116,13 @@ impl BackupNeeds {
             left.interval_ms = None;
         }
         left.continuous &= !names_archive && !from_file.archive;
-        // The location and the key continue with a safeguard that uses them.
-        let has_ended = (names_schedule || names_archive) && !own.is_regular() && !own.has_location();
-        let is_of_file = from_file.schedule || from_file.archive;
-        if !left.is_regular() && (has_ended || is_of_file || own.leaves(self)) {
+        let is_off = (names_schedule || names_archive) && !own.is_regular();
+        // A copy that turns its backups off has no use for the location of its original.
+        let has_left = own.leaves(self) || (is_off && self.has_location() && !here.is_original);
+        // The location and the key of the file stay with the file, unless this start has its own backups there.
+        let has_own_there =
+            own.has_location_of(self) && !start.run_mode.from_file.has_backups() && own.is_regular();
+        if !left.is_regular() && (has_left || (from_file.has_backups() && !has_own_there)) {
             return Self::default();
         }
         if left.interval_ms.is_none() {

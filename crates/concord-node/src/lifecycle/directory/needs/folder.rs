@@ -181,7 +181,7 @@ impl Folder {
         }
         Err(format!(
             "{setting} ({}) is missing here, or is another folder than the program sees: run this process where the \
-             program runs. If the folder is lost, start the program, or follow `concord health`",
+             program runs. If the folder is lost, start the program with that setting, or follow `concord health`",
             self.path
         ))
     }

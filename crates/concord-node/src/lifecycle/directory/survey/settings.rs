@@ -8,15 +8,15 @@
 //! | the server with `concord.toml` | that file | the audit log and the backups of another program, if it has none |
 //! | a command, a stand-in | only secrets, memory and timeout | all that the directory declares |
 
+mod safeguards;
+
 use std::path::Path;
 
 use concord_raft::os::OsDisk;
 
 use super::Survey;
 use crate::backups::location;
-use crate::configuration::config::{
-    AuditConfig, AuditFailure, AuthMode, BackupConfig, Config, S3Credentials,
-};
+use crate::configuration::config::{AuditConfig, AuthMode, BackupConfig, Config, S3Credentials};
 use crate::configuration::settings::run_mode::{FromFile, RecordUse};
 use crate::lifecycle::directory::Role;
 use crate::lifecycle::directory::copy::has_live_original;
@@ -112,7 +112,7 @@ impl Survey {
             Role::StandIn if !self.has_store => self.source_at_start(own),
             // This guest declares what the last program did not. That program could not hand over while it ran, so the
             // declaration applies from the takeover on.
-            Role::Guest if self.is_first_to_declare(own) => Source::File,
+            Role::Guest if self.is_first_to_declare(own) => self.source_with_file(own),
             Role::Guest | Role::ServerGuest => self.source_at_takeover(),
             Role::ServerStandIn | Role::StandIn | Role::Command => Source::Directory,
         }
@@ -134,9 +134,19 @@ impl Survey {
         // A record of release 0.11 does not tell the settings of its program from those of the file.
         let may_be_of_file = needs.role() == Role::Server || needs.from_file.is_none();
         if may_be_of_file && self.declared.of_file().is_some() {
-            return Source::File;
+            return self.source_with_file(own);
         }
         Source::Safeguards(Box::new(needs))
+    }
+
+    /// Returns the source of a program that adds only `concord.toml`. After the server, it also protects what that has written.
+    fn source_with_file(&self, own: &Config) -> Source {
+        let follows_server = self.recorded_role() == Some(Role::Server) && !own.is_complete();
+        let Some(mut file) = self.declared.of_file().filter(|_| follows_server).cloned() else {
+            return Source::File;
+        };
+        file.from_file = Some(FromFile::ALL);
+        Source::Safeguards(Box::new(file))
     }
 
     fn is_first_to_declare(&self, own: &Config) -> bool {
@@ -164,7 +174,7 @@ impl Survey {
             Source::Safeguards(program) => {
                 self.add_file(&secrets);
                 self.continue_audit(&program, own, &secrets);
-                self.continue_backups(&program, &secrets);
+                self.continue_backups(&program, own, &secrets);
             }
             Source::Declaration(needs) => {
                 self.follow_record(&needs, &secrets);
@@ -294,54 +304,6 @@ impl Survey {
         if has_only_key_of(&self.config, needs) && self.config.run_mode.backups_gap.is_none() {
             self.follow_backups(needs, secrets);
         }
-    }
-
-    /// Continues the audit log of the last program, unless the start turns it off or `concord.toml` has one.
-    fn continue_audit(&mut self, program: &Needs, own: &Config, secrets: &Secrets<'_>) {
-        let Some(recorded) = &program.audit else { return };
-        let here = program.here(&self.config.data_dir);
-        let is_of_file = program.from_file.is_some_and(|it| it.audit)
-            || self.declared.of_file().is_some_and(|file| file.audit.is_some());
-        let continued = match own.audit.clone() {
-            Some(audit) => recorded.protect(audit, own, here),
-            None if is_of_file || own.names("audit.enabled") => return,
-            None => recorded.reach(secrets.audit, here),
-        };
-        self.config.run_mode.lacks_audit = continued.is_err();
-        self.facts.audit_gap = continued.as_ref().err().cloned();
-        self.config.audit = continued.ok();
-        // Such a program must not serve without its audit log.
-        if own
-            .audit
-            .as_ref()
-            .is_some_and(|audit| audit.on_failure == AuditFailure::Block)
-        {
-            self.facts.conflict = self
-                .facts
-                .conflict
-                .take()
-                .or_else(|| self.facts.audit_gap.clone());
-        }
-    }
-
-    /// Continues the backups of the last program that neither the start nor `concord.toml` names.
-    fn continue_backups(&mut self, program: &Needs, secrets: &Secrets<'_>) {
-        let config = &mut self.config;
-        if config.run_mode.backups_gap.is_some() {
-            return;
-        }
-        // The file means the default location if it names none. Its retention must not prune that of the last program.
-        let from_file = config.run_mode.from_file;
-        if (from_file.schedule || from_file.archive)
-            && config.backup.s3.is_none()
-            && program.backup.has_location()
-        {
-            config
-                .backup
-                .dir
-                .get_or_insert_with(|| config.data_dir.join(location::DIRECTORY));
-        }
-        self.follow_backups(&program.backups_left_by(&self.config), secrets);
     }
 
     fn follow_audit(&mut self, needs: &Needs, secrets: &Secrets<'_>) {
