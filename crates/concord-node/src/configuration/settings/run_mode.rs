@@ -41,6 +41,8 @@ pub(crate) struct FromFile {
     pub(crate) audit: bool,
     pub(crate) schedule: bool,
     pub(crate) archive: bool,
+    /// The location or the key of the backups.
+    pub(crate) location: bool,
     pub(crate) memory: bool,
 }
 
@@ -49,6 +51,7 @@ impl FromFile {
         audit: true,
         schedule: true,
         archive: true,
+        location: true,
         memory: true,
     };
 

@@ -211,6 +211,7 @@ impl Needs {
             audit: own.audit || program.audit,
             schedule: own.schedule || program.schedule,
             archive: own.archive || program.archive,
+            location: own.location || program.location,
             memory: program.memory,
         });
         self.keep_original(program, data_dir);

@@ -181,6 +181,11 @@ async fn i34_the_audit_log_keeps_its_folder_its_secret_and_a_longer_retention() 
         audit(&[AUDIT, "AUDIT_KEY_MODE=plain", "AUDIT_RETENTION_DAYS=90"]).await,
         json!([folder, [secret, false, 90, false]])
     );
+    let inside = &format!("AUDIT_DIR={}", dir.join("new").display());
+    assert_eq!(
+        audit(&[AUDIT, inside]).await,
+        json!(["new", [null, false, 90, false]])
+    );
 }
 
 #[tokio::test]
@@ -249,6 +254,15 @@ async fn i34_the_retention_of_the_file_applies_only_to_its_location() {
             "{backup}"
         );
     }
+}
+
+#[tokio::test]
+async fn i34_the_folder_of_the_file_does_not_become_that_of_the_application() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    load_file(dir, "backup.dir = '../manual'");
+    assert!(start(dir, &[AUDIT]).await["backup"]["dir"].is_object());
+    assert!(start(dir, &[SCHEDULE, "BACKUP_KEEP_COUNT=1"]).await["backup"]["dir"].is_null());
 }
 
 #[tokio::test]

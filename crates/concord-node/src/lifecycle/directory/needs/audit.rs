@@ -103,6 +103,12 @@ impl AuditNeeds {
         self.protect(audit, guest, here)
     }
 
+    /// Returns whether `audit` names another folder.
+    pub(in crate::lifecycle::directory) fn is_left_by(&self, audit: &AuditConfig, here: Here<'_>) -> bool {
+        let folder = audit.dir.as_ref().map(|dir| Folder::of(dir, here.data_dir));
+        folder.is_some_and(|folder| !folder.is_same(&self.dir))
+    }
+
     /// Fills in what the audit log of a start omits, if a default would delete lines or protect them less. Returns why the
     /// start cannot seal the log.
     pub(in crate::lifecycle::directory) fn protect(

@@ -120,9 +120,10 @@ impl BackupNeeds {
         // A copy that turns its backups off has no use for the location of its original.
         let has_left = own.leaves(self) || (is_off && self.has_location() && !here.is_original);
         // The location and the key of the file stay with the file, unless this start has its own backups there.
+        let is_of_file = from_file.location || from_file.has_backups();
         let has_own_there =
             own.has_location_of(self) && !start.run_mode.from_file.has_backups() && own.is_regular();
-        if !left.is_regular() && (has_left || (from_file.has_backups() && !has_own_there)) {
+        if !left.is_regular() && (has_left || (is_of_file && !has_own_there)) {
             return Self::default();
         }
         if left.interval_ms.is_none() {

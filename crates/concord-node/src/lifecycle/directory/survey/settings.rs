@@ -193,6 +193,8 @@ impl Survey {
             audit: of_audit.is_some_and(|file| file.audit.is_some()),
             schedule: of_backups.is_some_and(|file| file.backup.interval_ms.is_some()),
             archive: of_backups.is_some_and(|file| file.backup.continuous),
+            location: of_backups
+                .is_some_and(|file| file.backup.has_location() || file.backup.key_id.is_some()),
             memory: !self.overrules_memory(own),
         }
     }

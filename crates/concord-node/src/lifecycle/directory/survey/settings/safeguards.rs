@@ -5,13 +5,14 @@ use crate::backups::location;
 use crate::configuration::config::{AuditFailure, Config};
 
 impl Survey {
-    /// Continues the audit log of the last program, unless the start turns it off or `concord.toml` has one.
+    /// Continues the audit log of the last program, unless the start turns it off, begins a new one, or `concord.toml` has one.
     pub(super) fn continue_audit(&mut self, program: &Needs, own: &Config, secrets: &Secrets<'_>) {
         let Some(recorded) = &program.audit else { return };
         let here = program.here(&self.config.data_dir);
         let is_of_file = program.from_file.is_some_and(|it| it.audit)
             || self.declared.of_file().is_some_and(|file| file.audit.is_some());
         let continued = match own.audit.clone() {
+            Some(audit) if recorded.is_left_by(&audit, here) => return,
             Some(audit) => recorded.protect(audit, own, here),
             None if is_of_file || own.names("audit.enabled") => return,
             None => recorded.reach(secrets.audit, here),
