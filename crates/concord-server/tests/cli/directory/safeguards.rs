@@ -32,7 +32,7 @@ async fn start(dir: &Path, settings: &[&str]) -> Value {
     eventually("the limit", async || db.statistics().unwrap().size.limit_bytes).await;
     db.shutdown().await.unwrap();
     let record: Value = serde_json::from_slice(&fs::read(dir.join("program.json")).unwrap()).unwrap();
-    record["program"].clone()
+    record.get("program").unwrap().clone()
 }
 
 /// Returns the safeguards of a start. `health` fails if the archive or the backups of the record lack its write.
@@ -40,10 +40,11 @@ async fn safeguards(dir: &Path, settings: &[&str]) -> String {
     let program = start(dir, settings).await;
     let (code, found) = health(dir, "archive");
     assert_eq!(code, 0, "{settings:?}: {found}");
+    let field = |path| program.pointer(path).unwrap();
     let all = [
-        ("audit", program["audit"].is_object()),
-        ("archive", program["backup"]["continuous"] == true),
-        ("schedule", program["backup"]["interval_ms"].is_u64()),
+        ("audit", field("/audit").is_object()),
+        ("archive", field("/backup/continuous") == true),
+        ("schedule", field("/backup/interval_ms").is_u64()),
     ];
     let names: Vec<_> = all.iter().filter(|(_, is_on)| *is_on).map(|it| it.0).collect();
     names.join(" ")
