@@ -237,7 +237,7 @@ async fn i34_beside_a_file_a_start_continues_its_own_safeguards_and_follows_each
 async fn i34_the_retention_of_the_file_applies_only_to_its_location() {
     for (of_file, expected) in [
         ("dir = '../first'\nkeep_count = 9", ("first", 9)),
-        ("interval = '2h'\nkeep_count = 1", ("backups", 1)),
+        ("interval = '2h'\nkeep_count = 1", ("first", 5)),
         ("keep_count = 1", ("first", 5)),
     ] {
         let root = tempfile::tempdir().unwrap();
@@ -264,6 +264,22 @@ async fn i34_the_folder_of_the_file_does_not_become_that_of_the_application() {
     load_file(dir, "backup.dir = '../manual'");
     assert!(start(dir, &[AUDIT]).await["backup"]["dir"].is_object());
     assert!(start(dir, &[SCHEDULE, "BACKUP_KEEP_COUNT=1"]).await["backup"]["dir"].is_null());
+}
+
+#[tokio::test]
+async fn i34_a_continued_archive_does_not_move_to_the_folder_of_the_file() {
+    for schedule in ["", "interval = '6h'"] {
+        let root = tempfile::tempdir().unwrap();
+        let dir = &root.path().join("data");
+        load_file(dir, &format!("[backup]\ndir = '../manual'\n{schedule}"));
+        for settings in [&[ARCHIVE][..], &[AUDIT], &[SCHEDULE, "BACKUP_KEEP_COUNT=1"]] {
+            let backup = &start(dir, settings).await["backup"];
+            assert!(
+                backup["dir"].is_null() && backup["continuous"] == true,
+                "{backup}"
+            );
+        }
+    }
 }
 
 #[tokio::test]

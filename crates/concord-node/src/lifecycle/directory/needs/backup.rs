@@ -181,11 +181,11 @@ impl BackupNeeds {
     }
 
     /// Returns whether a node with these settings writes to their location by itself.
-    pub(super) const fn is_regular(&self) -> bool {
+    pub(in crate::lifecycle::directory) const fn is_regular(&self) -> bool {
         self.continuous || self.interval_ms.is_some()
     }
 
-    pub(super) fn has_location_of(&self, other: &Self) -> bool {
+    pub(in crate::lifecycle::directory) fn has_location_of(&self, other: &Self) -> bool {
         let folder = |needs: &Self| {
             needs
                 .dir

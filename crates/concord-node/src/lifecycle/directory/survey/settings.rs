@@ -172,9 +172,8 @@ impl Survey {
             Source::OtherProgram => self.add_other_program(&secrets),
             Source::Folders => self.follow_folders(own),
             Source::Safeguards(program) => {
-                self.add_file(&secrets);
+                self.add_file_and_backups(&program, &secrets);
                 self.continue_audit(&program, own, &secrets);
-                self.continue_backups(&program, own, &secrets);
             }
             Source::Declaration(needs) => {
                 self.follow_record(&needs, &secrets);

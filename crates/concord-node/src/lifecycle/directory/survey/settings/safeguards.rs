@@ -1,8 +1,8 @@
 //! Adds to a start the safeguards of the last program that neither the start nor `concord.toml` names (I34).
 
-use super::{Needs, Secrets, Survey};
-use crate::backups::location;
+use super::{Needs, Secrets, Survey, has_only_key_of};
 use crate::configuration::config::{AuditFailure, Config};
+use crate::lifecycle::directory::needs::BackupNeeds;
 
 impl Survey {
     /// Continues the audit log of the last program, unless the start turns it off, begins a new one, or `concord.toml` has one.
@@ -34,24 +34,27 @@ impl Survey {
         }
     }
 
-    /// Continues the backups of the last program that neither the start nor `concord.toml` names.
-    pub(super) fn continue_backups(&mut self, program: &Needs, own: &Config, secrets: &Secrets<'_>) {
-        let config = &mut self.config;
-        if config.run_mode.backups_gap.is_some() {
-            return;
+    /// Adds `concord.toml`, and the backups of the last program that neither it nor the start names.
+    ///
+    /// Backups in two locations are never mixed, because the retention of one would prune the other.
+    pub(super) fn add_file_and_backups(&mut self, program: &Needs, secrets: &Secrets<'_>) {
+        let left = program.backups_left_by(&self.config);
+        let applies =
+            |file: &&Needs| file.backup != BackupNeeds::default() && has_only_key_of(&self.config, file);
+        let file = self.declared.of_file().filter(applies);
+        let is_elsewhere = file.is_some_and(|file| !left.backup.has_location_of(&file.backup));
+        if file.is_none() || (is_elsewhere && left.backup.is_regular()) {
+            let from_file = &mut self.config.run_mode.from_file;
+            from_file.schedule = false;
+            from_file.archive = false;
+            from_file.location = false;
+            self.follow_backups(&left, secrets);
+            return self.add_file(secrets);
         }
-        // The retention of the file must not prune the location of the last program.
-        let backup = &mut config.backup;
-        if backup.dir.is_none() && backup.s3.is_none() && program.backup.has_location() {
-            if config.run_mode.from_file.has_backups() {
-                backup.dir = Some(config.data_dir.join(location::DIRECTORY));
-            } else {
-                backup.keep_count = own.backup.keep_count;
-                backup.keep_days = own.backup.keep_days;
-                backup.archive_keep = own.backup.archive_keep;
-                backup.archive_bytes_max = own.backup.archive_bytes_max;
-            }
+        self.add_file(secrets);
+        let has_rest = !is_elsewhere && left.backup != BackupNeeds::default();
+        if has_rest && self.config.run_mode.backups_gap.is_none() {
+            self.follow_backups(&program.backups_left_by(&self.config), secrets);
         }
-        self.follow_backups(&program.backups_left_by(&self.config), secrets);
     }
 }
