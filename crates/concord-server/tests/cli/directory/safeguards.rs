@@ -272,7 +272,7 @@ async fn i34_a_continued_archive_does_not_move_to_the_folder_of_the_file() {
         let root = tempfile::tempdir().unwrap();
         let dir = &root.path().join("data");
         load_file(dir, &format!("[backup]\ndir = '../manual'\n{schedule}"));
-        for settings in [&[ARCHIVE][..], &[AUDIT], &[SCHEDULE, "BACKUP_KEEP_COUNT=1"]] {
+        for settings in [&[ARCHIVE][..], &[], &[AUDIT], &[SCHEDULE, "BACKUP_KEEP_COUNT=1"]] {
             let backup = &start(dir, settings).await["backup"];
             assert!(
                 backup["dir"].is_null() && backup["continuous"] == true,

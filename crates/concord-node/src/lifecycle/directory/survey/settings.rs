@@ -22,7 +22,7 @@ use crate::lifecycle::directory::Role;
 use crate::lifecycle::directory::copy::has_live_original;
 use crate::lifecycle::directory::declared::has_file;
 use crate::lifecycle::directory::manifest::Found;
-use crate::lifecycle::directory::needs::{ARCHIVE_FOLDER, AuditNeeds, Needs};
+use crate::lifecycle::directory::needs::{ARCHIVE_FOLDER, AuditNeeds, BackupNeeds, Needs};
 
 /// How a refusal continues if only a folder shows what the program needs.
 const UNRECORDED: &str = "and its last program has recorded no settings: start the program with this release";
@@ -78,7 +78,7 @@ impl Survey {
         let role = self.facts.role;
         let source = self.source(own);
         let record = record_with(role, &source);
-        self.config.run_mode.from_file = self.left_to_file(own);
+        self.config.run_mode.from_file = self.left_to_file(own, matches!(source, Source::Declaration(_)));
         self.add_settings(source, own);
         let is_program = matches!(record, RecordUse::Replaces | RecordUse::KeepsSafeguards);
         // A server that stands in keeps the machine version, because the application may have an older release.
@@ -184,10 +184,16 @@ impl Survey {
     }
 
     /// Returns what a process leaves to `concord.toml`.
-    fn left_to_file(&self, own: &Config) -> FromFile {
+    fn left_to_file(&self, own: &Config, is_continued: bool) -> FromFile {
         let file = self.declared.of_file();
-        let of_audit = file.filter(|_| own.is_of_file() || own.audit.is_none());
-        let of_backups = file.filter(|file| own.is_of_file() || has_only_key_of(own, file));
+        // What a process continues from an application comes before the file.
+        let application = self.declared.other_program().filter(|_| is_continued);
+        let of_audit = file
+            .filter(|_| own.is_of_file() || own.audit.is_none())
+            .filter(|_| application.is_none_or(|it| it.audit.is_none()));
+        let of_backups = file
+            .filter(|file| own.is_of_file() || has_only_key_of(own, file))
+            .filter(|_| application.is_none_or(|it| it.backup == BackupNeeds::default()));
         FromFile {
             audit: of_audit.is_some_and(|file| file.audit.is_some()),
             schedule: of_backups.is_some_and(|file| file.backup.interval_ms.is_some()),
