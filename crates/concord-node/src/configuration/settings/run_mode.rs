@@ -47,14 +47,6 @@ pub(crate) struct FromFile {
 }
 
 impl FromFile {
-    pub(crate) const ALL: Self = Self {
-        audit: true,
-        schedule: true,
-        archive: true,
-        location: true,
-        memory: true,
-    };
-
     pub(crate) const fn has_backups(self) -> bool {
         self.schedule || self.archive
     }

@@ -112,6 +112,17 @@ impl Needs {
         self.unused_archive_bytes = (!has_archive).then(|| archive_bytes(data_dir));
     }
 
+    /// Returns what a program without settings takes from `concord.toml`, if these are the needs of that file.
+    pub(super) const fn parts(&self) -> FromFile {
+        FromFile {
+            audit: self.audit.is_some(),
+            schedule: self.backup.interval_ms.is_some(),
+            archive: self.backup.continuous,
+            location: self.backup.has_location() || self.backup.key_id.is_some(),
+            memory: false,
+        }
+    }
+
     /// Returns these needs with only the backups that a start continues.
     pub(super) fn backups_left_by(&self, start: &Config) -> Self {
         let data_dir = absolute(&start.data_dir);

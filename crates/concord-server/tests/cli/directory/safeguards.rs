@@ -137,6 +137,38 @@ async fn i34_a_recorded_retention_deletes_no_other_backups() {
 }
 
 #[tokio::test]
+async fn i34_only_a_start_that_names_the_location_shortens_its_retention() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    let in_folder = &format!("BACKUP_DIR={}", root.path().join("backups").display());
+    let (short, week) = (
+        [SCHEDULE, "BACKUP_KEEP_COUNT=1", "BACKUP_ARCHIVE_KEEP=1h"],
+        7 * 86_400_000,
+    );
+    start(dir, &[in_folder, ARCHIVE, "BACKUP_KEEP_COUNT=5"]).await;
+    for (settings, expected) in [
+        (short.to_vec(), json!([5, week])),
+        (vec!["BACKUP_KEEP_COUNT=9"], json!([9, week])),
+        ([&short[..], &[in_folder]].concat(), json!([1, 3_600_000])),
+    ] {
+        let backup = &start(dir, &settings).await["backup"];
+        assert_eq!(json!([backup["keep_count"], backup["archive_keep_ms"]]), expected);
+    }
+}
+
+#[tokio::test]
+async fn i34_manual_backups_keep_their_key_beside_a_file_without_one() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    let in_folder = &format!("BACKUP_DIR={}", root.path().join("backups").display());
+    load_file(dir, "backup.keep_count = 1");
+    start(dir, &[in_folder, &new_key(&root.path().join("key"))]).await;
+    for _ in 0..2 {
+        assert!(start(dir, &[AUDIT]).await["backup"]["key_id"].is_string());
+    }
+}
+
+#[tokio::test]
 async fn i34_a_start_without_the_lost_key_does_not_bind_a_new_location_to_it() {
     let root = tempfile::tempdir().unwrap();
     let [dir, file, folder] = &["data", "key", "new"].map(|name| root.path().join(name));
@@ -310,11 +342,11 @@ async fn i34_a_copy_without_backups_leaves_the_folder_of_its_original() {
 }
 
 #[tokio::test]
-async fn i34_an_edit_of_the_file_applies_after_a_record_of_release_0_11() {
+async fn i34_a_record_of_release_0_11_keeps_its_archive_and_follows_an_edit_of_the_file() {
     let root = tempfile::tempdir().unwrap();
     let (dir, memory) = (root.path(), "LIMITS_MEMORY_BYTES=256MiB");
-    load_file(dir, "audit.enabled = true\nbackup.interval = '1h'");
-    start(dir, &[memory]).await;
+    load_file(dir, "[audit]\nenabled = true\nretention_days = 1");
+    start(dir, &[ARCHIVE]).await;
     let path = dir.join("program.json");
     let mut record: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     record["program"]
@@ -323,8 +355,10 @@ async fn i34_an_edit_of_the_file_applies_after_a_record_of_release_0_11() {
         .remove("from_file")
         .unwrap();
     fs::write(&path, record.to_string()).unwrap();
-    load_file(dir, "");
-    assert_eq!(safeguards(dir, &[memory]).await, "");
+    load_file(dir, "[audit]\nenabled = true\nretention_days = 365");
+    let program = start(dir, &[memory]).await;
+    assert_eq!(program["audit"]["retention_days"], 365);
+    assert_eq!(program["backup"]["continuous"], true);
 }
 
 #[tokio::test]

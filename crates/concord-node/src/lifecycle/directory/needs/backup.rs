@@ -151,6 +151,29 @@ impl BackupNeeds {
         kept
     }
 
+    /// Raises the retention that a start states to that of these settings.
+    pub(in crate::lifecycle::directory) fn raise_retention(
+        &self,
+        stated: &BackupConfig,
+        backup: &mut BackupConfig,
+    ) {
+        // `None` means no limit.
+        fn higher<T: Ord>(stated: Option<T>, recorded: Option<T>) -> Option<T> {
+            Some(stated?.max(recorded?))
+        }
+        if stated.keep_count.is_some() || stated.keep_days.is_some() {
+            backup.keep_count = higher(stated.keep_count, self.keep_count);
+            backup.keep_days = higher(stated.keep_days, self.keep_days);
+        }
+        if stated.archive_bytes_max.is_some() {
+            backup.archive_bytes_max = higher(stated.archive_bytes_max, self.archive_bytes_max);
+        }
+        if let Some(keep) = stated.archive_keep {
+            let recorded = self.archive_keep_ms.map(Duration::from_millis);
+            backup.archive_keep = Some(keep.max(recorded.unwrap_or(BackupConfig::ARCHIVE_KEEP_DEFAULT)));
+        }
+    }
+
     const fn end_retention_of_backups(&mut self) {
         self.keep_count = None;
         self.keep_days = None;

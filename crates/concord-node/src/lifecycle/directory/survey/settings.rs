@@ -125,17 +125,18 @@ impl Survey {
         if own.is_complete() {
             return Source::File;
         }
-        let Some(needs) = self.continued_by_defaults() else {
+        let Some(mut needs) = self.continued_by_defaults() else {
             return Source::File;
         };
         if !own.declares() {
             return Source::Declaration(Box::new(needs));
         }
-        // A record of release 0.11 does not tell the settings of its program from those of the file.
-        let may_be_of_file = needs.role() == Role::Server || needs.from_file.is_none();
-        if may_be_of_file && self.declared.of_file().is_some() {
+        let file = self.declared.of_file();
+        if needs.role() == Role::Server && file.is_some() {
             return self.source_with_file(own);
         }
+        // A record of release 0.11 does not say what came from the file. All that the file lacks counts as the program's.
+        needs.from_file = needs.from_file.or(file.map(Needs::parts));
         Source::Safeguards(Box::new(needs))
     }
 
@@ -145,7 +146,7 @@ impl Survey {
         let Some(mut file) = self.declared.of_file().filter(|_| follows_server).cloned() else {
             return Source::File;
         };
-        file.from_file = Some(FromFile::ALL);
+        file.from_file = Some(file.parts());
         Source::Safeguards(Box::new(file))
     }
 
@@ -196,11 +197,8 @@ impl Survey {
             .filter(|_| application.is_none_or(|it| it.backup == BackupNeeds::default()));
         FromFile {
             audit: of_audit.is_some_and(|file| file.audit.is_some()),
-            schedule: of_backups.is_some_and(|file| file.backup.interval_ms.is_some()),
-            archive: of_backups.is_some_and(|file| file.backup.continuous),
-            location: of_backups
-                .is_some_and(|file| file.backup.has_location() || file.backup.key_id.is_some()),
             memory: !self.overrules_memory(own),
+            ..of_backups.map(Needs::parts).unwrap_or_default()
         }
     }
 

@@ -43,12 +43,20 @@ impl Survey {
             |file: &&Needs| file.backup != BackupNeeds::default() && has_only_key_of(&self.config, file);
         let file = self.declared.of_file().filter(applies);
         let is_elsewhere = file.is_some_and(|file| !left.backup.has_location_of(&file.backup));
-        if file.is_none() || (is_elsewhere && left.backup.is_regular()) {
+        // Manual backups do not become plain for a file that makes none itself.
+        let would_be_plain = left.backup.key_id.is_some()
+            && file.is_some_and(|file| file.backup.key_id.is_none() && !file.backup.is_regular());
+        if file.is_none() || (is_elsewhere && (left.backup.is_regular() || would_be_plain)) {
             let from_file = &mut self.config.run_mode.from_file;
             from_file.schedule = false;
             from_file.archive = false;
             from_file.location = false;
+            let stated = self.config.backup.clone();
             self.follow_backups(&left, secrets);
+            // A start that does not name the location may mean another one, so it deletes no more there than the last did.
+            if left.backup.has_location() && stated.dir.is_none() && stated.s3.is_none() {
+                program.backup.raise_retention(&stated, &mut self.config.backup);
+            }
             return self.add_file(secrets);
         }
         self.add_file(secrets);
