@@ -28,6 +28,7 @@ mod paths;
 mod role;
 mod second_secret;
 mod sizes;
+mod starting;
 mod tls;
 
 use std::path::PathBuf;
@@ -49,6 +50,7 @@ pub use self::gossip::GossipSettings;
 pub use self::http::HttpConfig;
 use self::interface::Interface;
 use self::sizes::SizeOrigins;
+use self::starting::Starting;
 pub(crate) use self::tls::peer_tls;
 pub use self::tls::{TlsNames, open_tls};
 pub use crate::configuration::settings::error::{ConfigError, ConfigErrorKind, SettingSource};
@@ -236,6 +238,7 @@ pub struct Config {
     /// Removes the data directory after the node has stopped.
     pub(crate) temporary: Option<Arc<Temporary>>,
     pub(crate) run_mode: RunMode,
+    pub(crate) starting: Option<Starting>,
     pub(crate) size_origins: SizeOrigins,
 }
 
@@ -409,6 +412,7 @@ impl Config {
             interfaces: Vec::new(),
             temporary: None,
             run_mode: RunMode::default(),
+            starting: None,
             size_origins: SizeOrigins::default(),
         }
     }

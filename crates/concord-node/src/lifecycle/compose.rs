@@ -132,6 +132,9 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
     around.reached(Step::Started(service.node().inbound()));
     *running.serving.get_mut() = listener.map(|listener| listener.serve(service.node().inbound()));
     let concord = LocalNode::assemble(service, running, config.request_timeout);
+    if let Some(starting) = &config.starting {
+        starting.set(&concord);
+    }
     if let Err(error) = finish(&concord, config, around, addresses).await {
         // A partly started node must not continue to run. The original error is more important than one of the shutdown.
         let _ = concord.shutdown().await;

@@ -9,6 +9,7 @@ mod reload;
 pub(super) mod systemd;
 
 use std::io::IsTerminal;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -119,7 +120,11 @@ pub(super) fn runtime_builder(stated_memory: Option<u64>) -> tokio::runtime::Bui
     builder
 }
 
-async fn serve(settings: &Arc<Settings>, config: Values, again: &mut again::Again) -> Result<(), CliError> {
+async fn serve(
+    settings: &Arc<Settings>,
+    mut config: Values,
+    again: &mut again::Again,
+) -> Result<(), CliError> {
     let no_signals = |error| CliError::io("cannot listen for signals", error);
     let mut stop = StopSignals::new().map_err(no_signals)?;
     // Without a listener, SIGHUP ends the process, also while it still reads its log.
@@ -127,14 +132,13 @@ async fn serve(settings: &Arc<Settings>, config: Values, again: &mut again::Agai
     let (data_dir, format) = (config.node.data_dir.display().to_string(), config.logging.format);
     let systemd = Arc::new(Systemd::from_environment());
     systemd.recovers().await;
+    let starting_node = config.node.starting_node();
+    // It has the directory, so it must outlast the shutdown of its node.
+    let mut opening = pin!(open(config));
     let concord = tokio::select! {
         biased;
-        () = stop.next() => {
-            tracing::info!("stopped before the node had started");
-            systemd.stopping(None).await;
-            return Ok(());
-        }
-        opened = open(config) => opened?,
+        () = stop.next() => return stop_starting(starting_node().map(Concord::from), &mut stop, &systemd).await,
+        opened = &mut opening => opened?,
     };
     if let Err(error) = announce::addresses(&concord, &data_dir, format) {
         // The node serves without it, for example while the disk with the output is full.
@@ -166,6 +170,30 @@ async fn serve(settings: &Arc<Settings>, config: Values, again: &mut again::Agai
     if !again.is_due() {
         systemd.stopping(concord.running().drain_time()).await;
     }
+    shut_down(&concord, &mut stop, failure).await
+}
+
+/// Ends a start. If its node runs already, that may have acknowledged writes which the archive lacks.
+async fn stop_starting(
+    concord: Option<Concord>,
+    stop: &mut StopSignals,
+    systemd: &Systemd,
+) -> Result<(), CliError> {
+    let Some(concord) = concord else {
+        tracing::info!("stopped before the node had started");
+        systemd.stopping(None).await;
+        return Ok(());
+    };
+    systemd.stopping(concord.running().drain_time()).await;
+    shut_down(&concord, stop, None).await
+}
+
+/// Stops the node gracefully, unless a further signal arrives. `failure` is why it has stopped by itself.
+async fn shut_down(
+    concord: &Concord,
+    stop: &mut StopSignals,
+    failure: Option<CliError>,
+) -> Result<(), CliError> {
     tracing::info!("stopping; a second Ctrl-C stops at once");
     tokio::select! {
         biased;

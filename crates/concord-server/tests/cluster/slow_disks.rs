@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 use crate::cluster::aging::metric;
 use crate::cluster::alone;
-use crate::process::{Cluster, eventually, retry, run};
+use crate::process::{Cluster, eventually, retry, run, succeeded};
 
 /// The time of each sync. The two of a small file outlast the lease of a leader.
 const DELAY_MS: u64 = 700;
@@ -106,4 +106,36 @@ async fn concurrent_locks_share_syncs_on_a_small_node() {
     println!("200 locks took {syncs} syncs");
     // On a busy machine, the requests arrive during several syncs.
     assert!(syncs <= 20.0, "{syncs} syncs");
+}
+
+/// I27. A node serves before its start has ended, and slow syncs make that time long.
+#[tokio::test]
+async fn a_signal_during_the_start_closes_the_cluster_record() {
+    let _alone = alone().await;
+    let library = sync_delay_library(150);
+    let mut cluster = Cluster::of(1);
+    let node = &mut cluster.nodes[0];
+    let place = node.root.join("place");
+    node.settings(&format!(
+        "[backup]\ndir = {place:?}\narchive_interval = \"1m\"\n[cluster]\nfrom_archive = true\n"
+    ));
+    node.start();
+    put(&cluster).await;
+    let node = &mut cluster.nodes[0];
+    node.kill();
+
+    // First on the disk with a write that the archive lacks, then on an empty one.
+    for closed in 1..=2 {
+        let mut command = node.command();
+        command.env("LD_PRELOAD", &library);
+        node.start_as(command);
+        retry("the node listens", async || TcpStream::connect(node.http).await).await;
+        node.terminate();
+        assert!(node.exited().await.success());
+        assert_eq!(node.log().matches("closed the cluster record").count(), closed);
+        node.wipe();
+    }
+    node.start();
+    let value = retry("a read", async || succeeded(run(node, &["get", "k"]))).await;
+    assert_eq!(value, "1\n");
 }
