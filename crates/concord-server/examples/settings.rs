@@ -197,13 +197,7 @@ impl IntoResponse for Failure {
 pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt().init();
     let address = std::env::var("LISTEN").map_err(|_| "set LISTEN to HOST:PORT")?;
-    let db = Concord::from_env().await?;
-    let served = serve(&db, &address).await;
-    db.shutdown().await?;
-    served
-}
-
-async fn serve(db: &Concord, address: &str) -> Result<(), Box<dyn std::error::Error>> {
+    // Before the node starts, so that an early SIGTERM does not kill it.
     #[cfg(unix)]
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
     #[cfg(windows)]
@@ -215,7 +209,13 @@ async fn serve(db: &Concord, address: &str) -> Result<(), Box<dyn std::error::Er
             _ = tokio::signal::ctrl_c() => {}
         }
     };
-    let stop = signal.boxed().shared();
+    let db = Concord::from_env().await?;
+    let served = serve(&db, &address, signal.boxed().shared()).await;
+    db.shutdown().await?;
+    served
+}
+
+async fn serve(db: &Concord, address: &str, stop: Stop) -> Result<(), Box<dyn std::error::Error>> {
     db.ensure_index(BY_HOST, "$.host").await?; // No prefix: it serves all tenants.
     let listener = tokio::net::TcpListener::bind(address).await?;
     let server = axum::serve(listener, routes(db.clone(), stop.clone()));

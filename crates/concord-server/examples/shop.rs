@@ -310,13 +310,7 @@ async fn a_week_brings_a_reminder_and_a_report() -> Result<(), ShopError> {
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt().init();
     let address = std::env::var("SHOP_LISTEN").map_err(|_| "set SHOP_LISTEN to HOST:PORT")?;
-    let db = Concord::from_env().await?;
-    let served = serve(&db, address).await;
-    db.shutdown().await?;
-    served
-}
-
-async fn serve(db: &Concord, address: String) -> Result<(), Box<dyn std::error::Error>> {
+    // Before the node starts, so that an early SIGTERM does not kill it.
     #[cfg(unix)]
     let mut terminate = signal(SignalKind::terminate())?;
     #[cfg(windows)]
@@ -328,6 +322,17 @@ async fn serve(db: &Concord, address: String) -> Result<(), Box<dyn std::error::
             _ = tokio::signal::ctrl_c() => {}
         }
     };
+    let db = Concord::from_env().await?;
+    let served = serve(&db, address, stop).await;
+    db.shutdown().await?;
+    served
+}
+
+async fn serve(
+    db: &Concord,
+    address: String,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> Result<(), Box<dyn std::error::Error>> {
     let (shop, listener) = (Shop::open(db).await?, TcpListener::bind(&address).await?);
     let mut workers = tokio::task::JoinSet::new();
     workers.spawn(ship(shop.clone(), address));
