@@ -552,6 +552,7 @@ impl<M: Machine> Node<M> {
         self.announce_stop();
         let (formation, why) = (&self.inner.formation, self.inner.members.hand_vote_over().await);
         let closes = formation.begin_closing().await;
+        let closes = closes.inspect_err(|cause| self.inner.leave_record_open(cause)) == Ok(true);
         if let Some(why) = why.filter(|_| !closes) {
             self.inner.warn_of_vote(&why);
         }

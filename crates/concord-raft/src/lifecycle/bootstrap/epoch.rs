@@ -58,7 +58,7 @@ pub(crate) struct Epochs<M> {
     /// The claim for which the directory was made, if this start is its first.
     pub(super) own_claim: Option<u128>,
     /// Held while this node writes a version that follows its claim, so that a renewal conflicts with no other write.
-    claim_writes: tokio::sync::Mutex<()>,
+    claim_writes: tokio::sync::Mutex<Opening>,
     /// The state with which the next start begins.
     pub(crate) loaded: Mutex<Option<Source<M>>>,
     /// Why this node has stopped without closing the record.
@@ -89,6 +89,16 @@ struct Known {
     was_paused: bool,
 }
 
+/// The state of the writes by which a node opens the record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Opening {
+    Allowed,
+    /// The last one has failed for this reason, and may still take effect.
+    Failed(String),
+    /// The node stops, and could not close the record again.
+    TooLate,
+}
+
 /// Why the location is of no use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Failure {
@@ -107,7 +117,7 @@ impl<M> Epochs<M> {
                 ..Known::default()
             }),
             own_claim,
-            claim_writes: tokio::sync::Mutex::new(()),
+            claim_writes: tokio::sync::Mutex::new(Opening::Allowed),
             wake: Notify::new(),
             uptime,
             loaded: Mutex::new(None),

@@ -1,6 +1,6 @@
 //! Starts that are slow, and a record or an archive that is damaged (I27, I28).
 
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use super::Fleet;
@@ -70,6 +70,48 @@ async fn a_conflict_with_its_own_slow_write_costs_an_instance_no_claim() {
     fleet.start_ready(&[1]).await;
     assert_eq!(fleet.epoch(1).await, Some(1));
     assert!(!fleet.node(1).log().contains("another instance"));
+}
+
+/// Stops an instance while it opens the record again, on a bucket with a fault. Returns its exit status.
+async fn stop_while_opening(fleet: &mut Fleet, fault: Fault) -> ExitStatus {
+    fleet.start_ready(&[1]).await;
+    fleet.put(1, "k").await;
+    fleet.stop(&[1]).await;
+    fleet.server.fail(fault);
+    fleet.server.state().asked.clear();
+    fleet.start(&[1]);
+    let is_opening = |line: &String| line.starts_with("PUT") && line.contains(".record");
+    let opens = async || fleet.server.state().asked.iter().any(is_opening).then_some(());
+    eventually("the write of the record", opens).await;
+    fleet.node(1).terminate();
+    let status = fleet.cluster.node(1).exited().await;
+    fleet.server.fail(None);
+    status
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_closes_the_record_that_a_slow_write_opens() {
+    let mut fleet = Fleet::new(&FAST).await;
+    let status = stop_while_opening(&mut fleet, Fault::SlowWrite(".record")).await;
+    assert!(status.success());
+    assert_eq!(
+        fleet.node(1).log().matches("closed the cluster record").count(),
+        2
+    );
+    fleet.start(&[2]);
+    fleet.has(2, "k").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_fails_if_a_write_without_an_answer_may_open_the_record() {
+    let mut fleet = Fleet::new(&FAST).await;
+    // A third of it is the timeout of a request.
+    fleet.set(&[("CONCORD_CLUSTER_TAKEOVER_AFTER", "9s")]);
+    let status = stop_while_opening(&mut fleet, Fault::StalledWrite(".record")).await;
+    assert!(!status.success());
+    assert!(fleet.node(1).log().contains("could not close the cluster record"));
+    fleet.start(&[1]);
+    fleet.has(1, "k").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

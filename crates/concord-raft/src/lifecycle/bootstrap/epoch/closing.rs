@@ -14,6 +14,7 @@ use concord_core::machine::Machine;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::record::{ClusterRecord, End, State, log_epoch};
+use super::{FIRST_ANSWER, Opening};
 use crate::consensus::interface::Consensus as _;
 use crate::lifecycle::bootstrap::{Formation, markers};
 use crate::lifecycle::decision::epoch::Awaited;
@@ -49,25 +50,48 @@ impl Attempts {
 }
 
 impl<M: Machine> Formation<M> {
-    /// Stops acknowledging, if this node is the only voter of the cluster of the record. Returns whether it is.
-    pub(crate) async fn begin_closing(&self) -> bool {
+    /// Stops acknowledging, if this node is the only voter of the cluster of the record. Returns whether it is. Fails
+    /// if it does not serve yet, and the record may be open for its log.
+    pub(crate) async fn begin_closing(&self) -> Result<bool, String> {
         let (engine, lifecycle) = (&self.engine, &self.engine.lifecycle);
         if !self.rules.from_archive || !engine.is_sole_voter() || engine.stop.reason().is_some() {
-            return false;
+            return Ok(false);
         }
         let opens = matches!(
             self.awaited_record(),
             Some(Awaited::Claim(_) | Awaited::Closed) | None
         );
         let settled = async {
-            // The write that opens the record may be in flight.
+            // It may still have to read or to open the record.
             lifecycle
                 .until(|state| state.phase == Phase::Member || !opens)
                 .await;
             engine.until(|_| engine.sole_voter.decides()).await;
         };
-        drop(timeout(self.timing.election_max * 2, settled).await);
-        self.switch_phase(|phase| *phase == Phase::Member, Phase::Closing)
+        drop(timeout(self.timing.election_max * (FIRST_ANSWER + 1), settled).await);
+        // On a slow location, the writes that open the record are still in flight.
+        let mut opening = timeout(self.close_timeout(), self.epochs.claim_writes.lock())
+            .await
+            .map_err(|_| "a write of the record has not ended".to_owned())?;
+        let opening = std::mem::replace(&mut *opening, Opening::TooLate);
+        if self.switch_phase(|phase| *phase == Phase::Member, Phase::Closing) {
+            return Ok(true);
+        }
+        if !opens || !lifecycle.read(|state| matches!(state.phase, Phase::AwaitsRecord { .. })) {
+            return Ok(false);
+        }
+        if let Opening::Failed(cause) = opening {
+            return Err(cause);
+        }
+        match self.epochs.record() {
+            Some(record) if self.is_open_here(&record) => Err("it has not served yet".to_owned()),
+            None if self.awaited_record().is_none() => Err(format!("{} has not answered", self.location())),
+            Some(_) | None => Ok(false),
+        }
+    }
+
+    fn close_timeout(&self) -> Duration {
+        self.rules.close_timeout.unwrap_or(CLOSE_TIMEOUT)
     }
 
     /// Waits until the archive has the whole log, and returns its end. No proposer may run.
@@ -75,7 +99,7 @@ impl<M: Machine> Formation<M> {
         let (_, upload) = self.epochs.store.get().ok_or("this node has not started")?;
         let (engine, store_id) = (&self.engine, self.identity().store_id);
         let mut attempts = Attempts {
-            deadline: Instant::now() + self.rules.close_timeout.unwrap_or(CLOSE_TIMEOUT),
+            deadline: Instant::now() + self.close_timeout(),
             has_failed: false,
         };
         if !engine.is_sole_voter() {

@@ -5,9 +5,9 @@ use concord_core::error::{Error, ErrorKind};
 use concord_core::ids::{LogIndex, Revision, Timestamp};
 use concord_core::machine::Machine;
 
-use super::RecordStore;
 use super::record::{ClusterRecord, State, Takeover, log_epoch};
 use super::restorable::Restorable;
+use super::{Opening, RecordStore};
 use crate::backups::archive::{Archive, Catalog, Mark, Point};
 use crate::cluster_id::{self, Origin};
 use crate::consensus::interface::Consensus as _;
@@ -291,7 +291,10 @@ impl<M: Machine> Formation<M> {
 
     /// Names the directory of this node in the record, and lets it serve.
     async fn open(&self, before: ClusterRecord) -> Result<(), String> {
-        let _writing = self.epochs.claim_writes.lock().await;
+        let mut opening = self.epochs.claim_writes.lock().await;
+        if *opening == Opening::TooLate {
+            return Err("this node stops".to_owned());
+        }
         // The keeper may have renewed the claim since the survey.
         let before = self.claimed_record(before.claim).unwrap_or(before);
         let (engine, is_claimed) = (&self.engine, before.claim.is_some());
@@ -330,13 +333,13 @@ impl<M: Machine> Formation<M> {
         }
         // I27: if the storage lets this write and a claim both win, the second write conflicts with the next one of that claim.
         for number in [before.number, before.number + 1] {
-            if !self
-                .write_record(ClusterRecord {
-                    number,
-                    ..record.clone()
-                })
-                .await?
-            {
+            let version = ClusterRecord {
+                number,
+                ..record.clone()
+            };
+            let written = self.write_record(version).await;
+            *opening = written.clone().map_or_else(Opening::Failed, |_| Opening::Allowed);
+            if !written? {
                 self.read_record().await;
                 return Ok(());
             }
