@@ -6,10 +6,10 @@
 mod again;
 mod announce;
 mod reload;
+mod signals;
 pub(super) mod systemd;
 
 use std::io::IsTerminal;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,11 +30,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use self::reload::{Load, SetFilter, Settings};
 use self::systemd::Systemd;
-use crate::listeners;
 use crate::os::{self, Hangups, StopSignals};
-
-/// The exit code after a second Ctrl-C: 128 + SIGINT, as in shells.
-const INTERRUPTED: i32 = 130;
 
 /// How long the process waits for unfinished background work after its node has stopped.
 pub(super) const END_TIMEOUT: Duration = Duration::from_secs(1);
@@ -120,11 +116,7 @@ pub(super) fn runtime_builder(stated_memory: Option<u64>) -> tokio::runtime::Bui
     builder
 }
 
-async fn serve(
-    settings: &Arc<Settings>,
-    mut config: Values,
-    again: &mut again::Again,
-) -> Result<(), CliError> {
+async fn serve(settings: &Arc<Settings>, config: Values, again: &mut again::Again) -> Result<(), CliError> {
     let no_signals = |error| CliError::io("cannot listen for signals", error);
     let mut stop = StopSignals::new().map_err(no_signals)?;
     // Without a listener, SIGHUP ends the process, also while it still reads its log.
@@ -132,13 +124,8 @@ async fn serve(
     let (data_dir, format) = (config.node.data_dir.display().to_string(), config.logging.format);
     let systemd = Arc::new(Systemd::from_environment());
     systemd.recovers().await;
-    let starting_node = config.node.starting_node();
-    // It has the directory, so it must outlast the shutdown of its node.
-    let mut opening = pin!(open(config));
-    let concord = tokio::select! {
-        biased;
-        () = stop.next() => return stop_starting(starting_node().map(Concord::from), &mut stop, &systemd).await,
-        opened = &mut opening => opened?,
+    let Some(concord) = signals::open(config, &mut stop, &systemd).await? else {
+        return Ok(());
     };
     if let Err(error) = announce::addresses(&concord, &data_dir, format) {
         // The node serves without it, for example while the disk with the output is full.
@@ -170,55 +157,7 @@ async fn serve(
     if !again.is_due() {
         systemd.stopping(concord.running().drain_time()).await;
     }
-    shut_down(&concord, &mut stop, failure).await
-}
-
-/// Ends a start. If its node runs already, that may have acknowledged writes which the archive lacks.
-async fn stop_starting(
-    concord: Option<Concord>,
-    stop: &mut StopSignals,
-    systemd: &Systemd,
-) -> Result<(), CliError> {
-    let Some(concord) = concord else {
-        tracing::info!("stopped before the node had started");
-        systemd.stopping(None).await;
-        return Ok(());
-    };
-    systemd.stopping(concord.running().drain_time()).await;
-    shut_down(&concord, stop, None).await
-}
-
-/// Stops the node gracefully, unless a further signal arrives. `failure` is why it has stopped by itself.
-async fn shut_down(
-    concord: &Concord,
-    stop: &mut StopSignals,
-    failure: Option<CliError>,
-) -> Result<(), CliError> {
-    tracing::info!("stopping; a second Ctrl-C stops at once");
-    tokio::select! {
-        biased;
-        () = stop.next() => {
-            tracing::warn!("stopping at once");
-            // All acknowledged writes are already on disk.
-            std::process::exit(INTERRUPTED);
-        }
-        stopped = concord.shutdown() => match failure {
-            Some(failure) => return Err(failure),
-            None => stopped?,
-        },
-    }
-    tracing::info!("stopped");
-    Ok(())
-}
-
-/// Opens the node. If another process owns a shared directory, waits until this one has taken it over.
-async fn open(mut config: Values) -> Result<Concord, CliError> {
-    config.node.keeps_relative_paths = true;
-    let concord = Concord::open(listeners::node_of(config)).await?;
-    if concord.is_guest() {
-        tracing::info!("another process owns the data directory: this one serves when that one has ended");
-    }
-    Ok(concord.into_owner().await)
+    signals::shut_down(&concord, &mut stop, failure).await
 }
 
 /// Waits until the node stops by itself, and returns the reason.

@@ -1,6 +1,6 @@
 //! Nodes whose syncs all take long, also those of small files and directories, which the simulator does not delay.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use concord_remote::http::Request;
@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 use crate::cluster::aging::metric;
 use crate::cluster::alone;
-use crate::process::{Cluster, eventually, retry, run, succeeded};
+use crate::process::{Cluster, Node, concord, eventually, ready, retry, run, succeeded};
 
 /// The time of each sync. The two of a small file outlast the lease of a leader.
 const DELAY_MS: u64 = 700;
@@ -108,34 +108,67 @@ async fn concurrent_locks_share_syncs_on_a_small_node() {
     assert!(syncs <= 20.0, "{syncs} syncs");
 }
 
-/// I27. A node serves before its start has ended, and slow syncs make that time long.
+/// Returns a node that was killed with a write that its archive in `place` lacks.
+async fn crashed(more_settings: &str) -> Cluster {
+    let mut cluster = Cluster::of(1);
+    let node = cluster.node(1);
+    let place = node.root.join("place");
+    node.settings(&format!(
+        "[backup]\ndir = {place:?}\narchive_interval = \"1m\"\n{more_settings}"
+    ));
+    node.start();
+    ready(node).await;
+    put(&cluster).await;
+    cluster.node(1).kill();
+    cluster
+}
+
+/// Starts a node with slow syncs, and stops it at a moment of its start.
+async fn stop_at(node: &mut Node, library: &Path, has_come: impl AsyncFn(&Node) -> bool) {
+    let mut command = node.command();
+    command.env("LD_PRELOAD", library);
+    node.start_as(command);
+    eventually("the moment", async || has_come(node).await.then_some(())).await;
+    node.terminate();
+    assert!(node.exited().await.success());
+}
+
+/// A node listens before its start has ended.
+async fn listens(node: &Node) -> bool {
+    TcpStream::connect(node.http).await.is_ok()
+}
+
+/// I27.
 #[tokio::test]
 async fn a_signal_during_the_start_closes_the_cluster_record() {
     let _alone = alone().await;
-    let library = sync_delay_library(150);
-    let mut cluster = Cluster::of(1);
-    let node = &mut cluster.nodes[0];
-    let place = node.root.join("place");
-    node.settings(&format!(
-        "[backup]\ndir = {place:?}\narchive_interval = \"1m\"\n[cluster]\nfrom_archive = true\n"
-    ));
-    node.start();
-    put(&cluster).await;
-    let node = &mut cluster.nodes[0];
-    node.kill();
+    let library = sync_delay_library(100);
+    let mut cluster = crashed("[cluster]\nfrom_archive = true\n[audit]\nenabled = true\n").await;
+    let node = cluster.node(1);
+    let count = |node: &Node, text: &str| node.log().matches(text).count();
 
-    // First on the disk with a write that the archive lacks, then on an empty one.
-    for closed in 1..=2 {
-        let mut command = node.command();
-        command.env("LD_PRELOAD", &library);
-        node.start_as(command);
-        retry("the node listens", async || TcpStream::connect(node.http).await).await;
-        node.terminate();
-        assert!(node.exited().await.success());
-        assert_eq!(node.log().matches("closed the cluster record").count(), closed);
-        node.wipe();
-    }
+    let reads_its_log = async |node: &Node| count(node, "opened the audit log") == 2;
+    stop_at(node, &library, reads_its_log).await;
+    assert_eq!(count(node, "closed the cluster record"), 1);
+    node.wipe();
+    stop_at(node, &library, listens).await;
+    assert_eq!(count(node, "closed the cluster record"), 2);
+    node.wipe();
     node.start();
     let value = retry("a read", async || succeeded(run(node, &["get", "k"]))).await;
     assert_eq!(value, "1\n");
+}
+
+#[tokio::test]
+async fn a_signal_after_the_port_has_opened_completes_the_archive() {
+    let _alone = alone().await;
+    let mut cluster = crashed("continuous = true\n").await;
+    let node = cluster.node(1);
+    stop_at(node, &sync_delay_library(150), listens).await;
+    assert!(!node.log().contains("before the node had started"));
+    let mut restore = concord();
+    restore.args(["backup", "restore"]).arg(node.root.join("place"));
+    restore.arg("--data-dir").arg(node.root.join("restored"));
+    let printed = succeeded(restore.output().unwrap()).unwrap();
+    assert!(printed.contains("with 1 key"), "{printed}");
 }
