@@ -62,7 +62,8 @@ class FleetLoad(Load):
     def order(self, address: str, step: str) -> None:
         name = f"order-{next(self.numbers)}"
         order = {"account": name, "item": f"load-{self.written[0]}"}
-        wait("an account", lambda: request(address, "PUT", f"/accounts/{name}", {"balance": 10**9})[0] in (200, 409))
+        account = {"balance": 10**9, "email": f"{name}@example.org"}
+        wait("an account", lambda: request(address, "PUT", f"/accounts/{name}", account)[0] in (200, 409))
         wait("an order", lambda: request(address, "PUT", f"/orders/{name}", order)[0] == 200)
 
         def is_shipped() -> bool:
