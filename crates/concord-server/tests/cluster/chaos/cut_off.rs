@@ -34,11 +34,13 @@ pub(super) async fn check(victims: &Victims) {
         let answer = async || cluster.send(&request).await?.data::<Value>();
         retry("the cluster answers", answer).await
     };
-    let leases = [1_u64 << 50, (1 << 50) + 1];
-    for lease in leases {
-        let grant = Request::post("/api/v1/leases").json(&json!({"id": lease, "ttl": "10m"}));
-        ask(grant.idempotent(None)).await;
-    }
+    let leases = [1_u64 << 50, (1 << 50) + 1, (1 << 50) + 2];
+    let grant = |lease: u64| {
+        let body = json!({"id": lease, "ttl": "10m"});
+        Request::post("/api/v1/leases").json(&body).idempotent(None)
+    };
+    ask(grant(leases[0])).await;
+    ask(grant(leases[1])).await;
     ask(Request::post(LOCK).json(&json!({"lease": leases[0]}))).await;
 
     let get = async |path: &str| send(node.http, &format!("GET /api/v1/{path}"), "").await;
@@ -46,6 +48,9 @@ pub(super) async fn check(victims: &Victims) {
     let cut = async {
         let queue = async || ask(Request::get(LOCK)).await["waiting"][0]["token"].as_u64();
         let token = eventually("the client waits", queue).await;
+        // The node must have the reply to the waiter's write, or its outcome is unknown. That of a later write follows it.
+        let (own, later) = (node.client(), grant(leases[2]));
+        retry("the node has its replies", async || own.send(&later).await).await;
         let others = victims.cluster.nodes.iter().skip(1);
         let links = others.flat_map(|other| [(node.id, other.id), (other.id, node.id)]);
         victims.links.cut(links);
@@ -73,4 +78,5 @@ pub(super) async fn check(victims: &Victims) {
     let held = ask(Request::post(LOCK).json(&json!({"lease": leases[1]}))).await;
     assert_eq!(held["token"], token, "the client has kept its place");
     ask(revoke(leases[1])).await;
+    ask(revoke(leases[2])).await;
 }
