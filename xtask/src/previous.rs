@@ -6,8 +6,8 @@ use std::process::Command;
 use crate::tidy::source::Tree;
 use crate::{Failure, shell};
 
-/// The commit of the last release, 0.11.0.
-const COMMIT: &str = "83bdc5d9fe17bda895a45698f033f36c02b3b62e";
+/// The commit of the last release, 0.12.0.
+const COMMIT: &str = "05d046bd8bf2f786be8249bbf146df8068b1281f";
 
 fn directory() -> PathBuf {
     shell::target().join("previous")

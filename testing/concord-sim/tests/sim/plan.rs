@@ -333,7 +333,7 @@ pub(crate) struct Plan {
 }
 
 /// The machine version of the last release.
-const LAST_RELEASED: MachineVersion = MachineVersion::TENTH;
+const LAST_RELEASED: MachineVersion = MachineVersion::ELEVENTH;
 
 /// Returns the newest released machine version that this code can upgrade.
 fn last_earlier_version() -> MachineVersion {
