@@ -10,7 +10,6 @@ import threading
 
 import pytest
 from processes import PATIENCE, Node, background, kill_program, wait_for
-from relay import rejection
 
 import concord_kv
 from concord_kv import aio
@@ -186,15 +185,6 @@ def test_a_mirror_refuses_a_prefix_while_its_token_may_read_only_a_part(tmp_path
                 wait_for(lambda: refusal(mirror) is None)
                 concord("token", "revoke", "next")
                 wait_for(lambda: refusal(mirror) == "unauthorized")
-
-
-def test_a_mirror_needs_a_node_that_checks_the_whole_prefix(relay, relayed, node):
-    old = rejection(400, "invalid_request", parameter="whole", retryable=False)
-    relay.intercept = lambda path, _: old if "/watch" in path else None
-    with pytest.raises(concord_kv.Error, match="unsupported: a mirror needs servers of release 0.12"):
-        relayed.mirror("app/")
-    with concord_kv.connect([relay.url, node.url], timeout=PATIENCE) as db:
-        assert db.mirror("app/").snapshot() == {}
 
 
 def test_a_mirror_ends_with_close_with_its_handle_and_when_dropped(db):

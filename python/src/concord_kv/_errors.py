@@ -126,8 +126,6 @@ def from_server(code: str, message: str, details: dict[str, Any]) -> Error:
     # An unknown path says nothing about the key in it.
     if code == "not_found" and "path" in details:
         return outdated(f"{message}; check the endpoint's path, or upgrade the server", details)
-    if code == "invalid_request" and details.get("parameter") == "whole":
-        return outdated("a mirror needs servers of release 0.12 or newer: upgrade them", details)
     if code == "condition_failed" and "claim" in details:
         return Lost(code, message, details)
     return _CLASSES.get(code, Error)(code, message, details)

@@ -4,21 +4,20 @@
 //! node does for it. A number is never used again, and a row never changes after a release: other arguments, or another
 //! field in an answer, need a new row.
 //!
-//! Numbers 0 and 1 are [`WRITE`] and [`WATCH`]. A new write command needs no row. Calls 11 and 70 were removed.
+//! Numbers 0 and 1 are [`WRITE`] and [`WATCH`]. A new write command needs no row. Calls 8, 11, 12, 70 and 91 were removed.
 //! Each row has its bytes in `call/released.txt`.
 
 mod table;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use concord_auth::policy::RoleInfo;
 use concord_auth::{Permission, Permissions, TokenId};
 use concord_core::ids::{LeaseId, LogIndex, NodeId, Revision, Timestamp};
-use concord_core::index::{IndexDefinition, IndexName, IndexProgress, IndexStatus};
+use concord_core::index::{IndexName, IndexStatus};
 use concord_core::key::{Key, KeyRange};
 use concord_core::namespace::SharedQuota;
 use concord_core::options::ReadPlan;
@@ -62,9 +61,6 @@ pub(super) const REPORT: u64 = 120;
 /// The number of a `get` that asks for a stamp: its plan, its key and its needs. It is no row, because no port answers it.
 #[cfg(feature = "embedded")]
 pub(super) const STAMPED_GET: u64 = 121;
-
-/// The answer of call 12: the definition and the progress of an index, its number of entries, and whether it lacks room.
-pub(super) type BriefStatus = ((Arc<IndexDefinition>, IndexProgress), (usize, bool));
 
 /// What a call does, which decides whether a remote handle may send it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,15 +131,10 @@ calls! { local:
         = later!(local.history_and_restores(plan, request, with_authors));
     7 Reads settings[plan]() -> Answer<Settings>
         = local.settings(plan);
-    8 Reads scan_by_form[plan](request: ScanRequest, cursor: Option<Cursor>) -> Page
-        = later!(local.scan_by_form(plan, request, cursor));
     9 Reads query[plan](steps: Vec<Step>, output: Output, at: Option<Revision>, cursor: Option<QueryCursor>) -> QueryResult
         = later!(local.query(plan, &steps, output, at, cursor));
     10 Reads explain[plan](steps: Vec<Step>) -> Answer<Explanation>
         = later!(local.explain(plan, &steps));
-    #[cfg_attr(not(test), expect(dead_code, reason = "only earlier clients send it"))]
-    12 Reads index[plan](name: IndexName) -> Answer<BriefStatus>
-        = local.index(plan, name);
     13 Reads lookup[plan](request: IndexRequest, cursor: Option<IndexCursor>, keys_only: bool) -> LookupPage
         = local.lookup(plan, request, cursor, keys_only);
     14 Reads lease[plan](id: LeaseId, after: Option<Key>, limit: usize) -> Answer<LeaseInfo>
@@ -265,9 +256,6 @@ calls! { local:
         = later!(local.leader_wall_clock(plan.timeout));
     90 Reads locate_job[plan](queue: String, id: String) -> Answer<Option<Key>>
         = later!(local.locate_job(plan, queue, id));
-    #[cfg_attr(not(test), expect(dead_code, reason = "only earlier clients send it"))]
-    91 Reads tenants_with_queues[plan](prefix: String) -> Vec<String>
-        = later!(local.tenants_with_queues(plan, prefix));
     92 Reads tenants_with_services[plan](of_all: bool) -> Vec<String>
         = later!(local.tenants_with_services(plan, of_all));
     93 Reads staleness() -> Duration

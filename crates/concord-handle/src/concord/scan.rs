@@ -15,8 +15,8 @@ use futures::stream::{self, TryStreamExt as _};
 
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
-use super::{Concord, by_backend, call};
-use crate::error::{Error, ErrorKind};
+use super::{Concord, call};
+use crate::error::Error;
 use crate::limits;
 use concord_core::options::ReadPlan;
 
@@ -213,24 +213,7 @@ impl<'a> IntoFuture for Scan<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self {
-            concord,
-            request,
-            cursor,
-            plan,
-            kind,
-        } = self;
-        let is_local = by_backend!(concord.answering(), _ => true, _ => false);
-        if is_local {
-            return call::scan(concord, plan, request, cursor, kind);
-        }
-        call::scan(concord, plan, request.clone(), cursor.clone(), kind).and_then(move |page| match page {
-            // During a deploy, a process can be the guest of one with release 0.11. Its locks and tables need scans.
-            Err(error) if error.kind() == ErrorKind::Unsupported => {
-                call::scan_by_form(concord, plan, request, cursor)
-            }
-            page => Operation::ready(page),
-        })
+        call::scan(self.concord, self.plan, self.request, self.cursor, self.kind)
     }
 }
 

@@ -13,7 +13,7 @@ use concord_query::when::When;
 
 use super::operation::Operation;
 use super::{Concord, call};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::limits::REQUEST_TIMEOUT_MAX;
 
 /// The default length of each list in a report.
@@ -225,15 +225,6 @@ impl Undo<'_> {
         self.request.range = self.request.range.intersection(range);
         self
     }
-
-    async fn run_partly(mut self) -> Result<Report, Error> {
-        self.allows_part = false;
-        match call::revert_part(self.concord, self.plan, self.request.clone(), self.last).await {
-            // A server without this call skips the changed keys in every revert.
-            Err(error) if error.kind() == ErrorKind::Unsupported => self.await,
-            done => done,
-        }
-    }
 }
 
 impl<'a> IntoFuture for Undo<'a> {
@@ -243,7 +234,7 @@ impl<'a> IntoFuture for Undo<'a> {
     fn into_future(self) -> Self::IntoFuture {
         let is_part = self.allows_part && self.request.reverts && self.request.confirmed.is_none();
         if is_part && !self.is_dry_run && self.invalid.is_none() {
-            return Operation::waiting(self.run_partly());
+            return call::revert_part(self.concord, self.plan, self.request, self.last);
         }
         match (self.invalid, self.is_dry_run, self.last) {
             (Some(invalid), ..) => Operation::ready(Err(invalid)),

@@ -116,14 +116,11 @@ impl ClientKey {
     /// I38: refuses a release without a token if the lease could acquire the name again. Otherwise returns the token that its
     /// write compares, so that the write deletes only the key that this decision is about.
     async fn implied_token(&self, idempotency_key: Option<&[u8]>) -> Result<Option<Revision>, Error> {
-        let token = match uncounted(self.concord.key_of_lease(&self.key, self.lease)).await {
-            Ok(Some((token, false))) => token,
-            Ok(Some((_, true))) => return Err(self.refuse_release().await),
+        let token = match uncounted(self.concord.key_of_lease(&self.key, self.lease)).await? {
+            Some((token, false)) => token,
+            Some((_, true)) => return Err(self.refuse_release().await),
             // No key has this token. The write is still sent, because a retry gets the reply to its first attempt from it.
-            Ok(None) => Revision::EMPTY,
-            // This node is a guest of a program with release 0.11.0.
-            Err(error) if error.kind() == ErrorKind::Unsupported => return Ok(None),
-            Err(error) => return Err(error),
+            None => Revision::EMPTY,
         };
         // All copies of a request with an idempotency key must send the same write, and that applies only once.
         if idempotency_key.is_some() {

@@ -1,11 +1,11 @@
-//! Tests of the thread on which a scan runs, and of scans between releases.
+//! Tests of the thread on which a scan runs, and of scans without a right.
 
 use std::sync::mpsc;
 
 use concord_auth::{Permission, Permissions};
 use futures::FutureExt as _;
 
-use super::link::{open, remote, remote_without};
+use super::link::{open, remote};
 use crate::Concord;
 use crate::concord::{Lookup, Scan};
 use crate::limits::{PACK_INLINE_BYTES, SCAN_PAGE_DEFAULT};
@@ -122,23 +122,20 @@ async fn a_short_lookup_moves_only_if_its_own_page_is_costly() {
 }
 
 #[tokio::test]
-async fn the_form_of_a_scan_decides_only_in_the_call_of_the_previous_release() {
-    const SCAN: u8 = 100;
+async fn a_remote_scan_without_a_right_is_empty_only_if_it_lists() {
     let db = open().await;
     db.put("app/a", "v").await.unwrap();
     let limited = reader(&db, &["app/*"]).await;
-    for (db, is_by_form) in [(remote(&limited), false), (remote_without(&limited, SCAN), true)] {
-        assert_eq!(db.scan().prefix("app/").await.unwrap().count, 1);
-        assert_eq!(db.scan().prefix("other/").await.unwrap_err().code(), "forbidden");
-        for scan in [
-            db.scan().prefix("@queue:q#").count(),
-            db.scan().prefix("service:").keys_only(),
-            db.scan().from("lock:").keys_only(),
-        ] {
-            assert_eq!(scan.clone().listing().await.unwrap().count, 0);
-            let plain = scan.await.map(|page| page.count).map_err(|error| error.code());
-            assert_eq!(plain, if is_by_form { Ok(0) } else { Err("forbidden") });
-        }
+    let client = remote(&limited);
+    assert_eq!(client.scan().prefix("app/").await.unwrap().count, 1);
+    for scan in [
+        client.scan().prefix("other/"),
+        client.scan().prefix("@queue:q#").count(),
+        client.scan().prefix("service:").keys_only(),
+        client.scan().from("lock:").keys_only(),
+    ] {
+        assert_eq!(scan.clone().listing().await.unwrap().count, 0);
+        assert_eq!(scan.await.unwrap_err().code(), "forbidden");
     }
     db.shutdown().await.unwrap();
 }

@@ -161,7 +161,7 @@ pub(crate) struct StayParams {
     stay_queued: Option<bool>,
 }
 
-/// Whether a request asks to keep its place. This is a header, because nodes of release 0.11.0 reject an unknown field.
+/// Whether a request asks to keep its place.
 #[derive(Debug)]
 pub(crate) struct StaysQueued(bool);
 

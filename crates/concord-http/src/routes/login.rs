@@ -11,7 +11,7 @@ use axum::http::HeaderValue;
 use axum::http::header::CACHE_CONTROL;
 use concord_auth::{HiddenText, etcd_name};
 use concord_kv::{Error, ErrorKind};
-use concord_remote::api::login::{LoginAnswer, WRONG_PASSWORD};
+use concord_remote::api::login::LoginAnswer;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -106,7 +106,6 @@ pub(crate) async fn log_in(
 fn refusal(error: Error) -> ApiError {
     if error.kind() == ErrorKind::Unauthorized {
         return ApiError::new(ErrorKind::Unauthorized, "the name or the password is wrong")
-            .with("reason", WRONG_PASSWORD.to_owned())
             .advice("check both, or use a token");
     }
     // A login that was stored has no effect, because no client has its token.

@@ -45,7 +45,6 @@ pub(crate) async fn scan(
                 "keys_only has no effect together with count_only",
             ));
         }
-        (true, false) if params.prefix.as_deref().is_some_and(is_size_of_queue) => scan.count().listing(),
         (true, false) => scan.count(),
         (false, true) => scan.keys_only(),
         (false, false) => scan,
@@ -81,12 +80,6 @@ fn within<'a>(scan: Scan<'a>, params: &ScanParams) -> ApiResult<Scan<'a>> {
         (None, Some(start), None) => Ok(scan.from(start)),
         (None, None, None) => Ok(scan),
     }
-}
-
-/// The adapter for Celery of release 0.11 counts the waiting jobs of each queue that it declares. The token of the manual
-/// has no right for the queues of commands and replies, so `forbidden` would stop its workers.
-fn is_size_of_queue(prefix: &str) -> bool {
-    prefix.starts_with("@queue:") && prefix.ends_with("#waiting#")
 }
 
 /// Returns the page size that the query asks for, or `default`. The maximum is `most`.

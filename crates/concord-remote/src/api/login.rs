@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 /// The path of the route.
 pub const PATH: &str = "/api/v1/login";
 
-/// The detail `reason` of a rejected password. Clients of release 0.11.0 need it to recognize one.
-pub const WRONG_PASSWORD: &str = "wrong_password";
-
 /// A login.
 #[derive(Clone, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use concord_auth::policy::Because;
+use concord_core::index::IndexProgress;
 use concord_core::options::{CompressionMode, ReadConsistency};
 use concord_core::request::Request;
 use concord_core::undo::{Action, Counts, Skip};
@@ -144,7 +146,8 @@ fn every_call_has_committed_bytes() {
 #[tokio::test]
 async fn removed_calls_are_unsupported_and_their_numbers_stay_free() {
     let db = Concord::open(Config::temporary()).await.unwrap();
-    for call in [Bytes::from_static(&[11, 0, 0, 0]), Bytes::from_static(&[70, 0])] {
+    for number in [8_u8, 11, 12, 70, 91] {
+        let call = Bytes::from(vec![number, 0, 0, 0]);
         let refused = answer_call(db.node().unwrap().clone(), call).await.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::Unsupported, "{refused}");
     }

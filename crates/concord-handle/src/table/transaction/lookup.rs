@@ -131,16 +131,15 @@ impl Tx {
             return Ok(rules);
         }
         let name = search.request.name.clone();
-        let asked = self.concord.index_mixes_numbers(name, search.keys.clone()).await;
-        match asked {
-            Ok(true) => Ok(rules.with_arithmetic(Arithmetic::Mixed)),
-            Ok(false) => Ok(rules.with_arithmetic(Arithmetic::SameKind)),
-            // A server that does not know the call has no other rule.
-            Err(error) if error.kind() == ErrorKind::Unsupported => {
-                Ok(rules.with_arithmetic(Arithmetic::SameKind))
-            }
-            Err(error) => Err(error),
-        }
+        let arithmetic = match self
+            .concord
+            .index_mixes_numbers(name, search.keys.clone())
+            .await?
+        {
+            true => Arithmetic::Mixed,
+            false => Arithmetic::SameKind,
+        };
+        Ok(rules.with_arithmetic(arithmetic))
     }
 }
 

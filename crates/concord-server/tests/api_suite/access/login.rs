@@ -53,7 +53,7 @@ async fn a_password_gives_a_token_until_it_changes() {
 
     let wrong = log_in(url, "system:joe", "other").await;
     assert_eq!(wrong.status, 401);
-    assert_eq!(wrong.json()["error"]["details"]["reason"], "wrong_password");
+    assert_eq!(wrong.json()["error"]["code"], "unauthorized");
     assert_eq!(log_in(url, "nobody", "sécret").await.body, wrong.body);
     let right = log_in(url, "system:joe", "sécret").await;
     assert_eq!(right.header("cache-control"), Some("no-store"));

@@ -32,6 +32,7 @@ async fn only_the_rights_decide_whether_a_scan_a_count_or_a_query_is_forbidden()
         ("app/empty/", true),
         ("service:billing/", true),
         ("@queue:", true),
+        ("@queue:mail#waiting#", true),
         ("acme:@queue:mail#waiting#", true),
         ("app/mail/", false),
         ("app/mail/none/", false),
@@ -61,8 +62,6 @@ async fn only_the_rights_decide_whether_a_scan_a_count_or_a_query_is_forbidden()
             assert_eq!(codes, [is_forbidden.then_some("forbidden"); 5], "{prefix}");
         }
     }
-    let of_celery = "/kv?count_only&prefix=@queue:w.pidbox%23waiting%23";
-    assert_eq!(ask(url, token, "GET", of_celery, "").await.status, 200);
     let from_locks = ask(url, token, "GET", "/kv?start=lock:&keys_only", "").await;
     assert_eq!(from_locks.status, 403);
     // A client that calculates its bounds can arrive at an empty range.

@@ -239,7 +239,6 @@ async fn send(
         ("other_cluster", args.other_cluster),
     ];
     options.push(("dry_run", mode == Mode::Plan));
-    // A node of release 0.11.0 rejects `restore_policy`, even if it is false.
     options.retain(|(_, is_set)| *is_set);
     let Some(file) = file else {
         let body = options.iter().map(|(name, _)| ((*name).to_owned(), json!(true)));

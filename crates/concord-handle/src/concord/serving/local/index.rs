@@ -11,27 +11,11 @@ use concord_node::service::AuthorizedView;
 use concord_query::IndexCursor;
 
 use super::{Local, Reading};
-use crate::concord::call::BriefStatus;
 use crate::concord::{LookupPage, Operation};
 use crate::error::Error;
 use crate::limits;
 
 impl Local {
-    pub(in crate::concord) fn index(&self, plan: ReadPlan, name: IndexName) -> Reading<'_, BriefStatus> {
-        self.read(
-            name,
-            |_| Read::ListIndexes,
-            plan,
-            |name, seen| {
-                let found = status(seen, &name)?;
-                Ok((
-                    (found.definition, found.progress),
-                    (found.entries, found.lacks_room),
-                ))
-            },
-        )
-    }
-
     /// Returns one index, or all.
     pub(in crate::concord) fn indexes(
         &self,

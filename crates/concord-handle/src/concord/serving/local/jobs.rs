@@ -1,4 +1,4 @@
-//! Finds a job by its id, and the tenants that have queues.
+//! Finds a job by its id.
 //!
 //! The key of a job's state begins with a due time or a lease, so its id does not lead to it. A node therefore keeps an
 //! index in memory for each queue in which a job was looked up. The index is derived from the keys and their changes, so
@@ -11,14 +11,13 @@ use std::time::Duration;
 use concord_auth::Read;
 use concord_core::Store;
 use concord_core::ids::Revision;
-use concord_core::key::{Key, KeyRange, check_key};
+use concord_core::key::{Key, check_key};
 use concord_core::machine::Machine as _;
 use concord_core::options::ReadPlan;
 use concord_core::txn::Keys;
-use concord_core::view::{Direction, ReadView, ScanOutput, ScanRequest};
+use concord_core::view::{Direction, ReadView};
 use concord_node::WeakNode;
-use concord_node::metrics::tenants_with_queues;
-use concord_query::queue::{self, AT_ONCE, DEAD, JOB, QueueKeys, RUNNING, WAITING};
+use concord_query::queue::{AT_ONCE, DEAD, JOB, QueueKeys, RUNNING, WAITING};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -28,7 +27,6 @@ use super::Local;
 use crate::answer::Answer;
 use crate::concord::background::Background;
 use crate::error::{Error, ErrorKind};
-use crate::limits::QUEUES_LISTED_MAX;
 
 /// The parts whose keys have a number before the id. A part comes before one that is its prefix.
 const PARTS: [&str; 3] = [AT_ONCE, WAITING, RUNNING];
@@ -205,28 +203,6 @@ impl Local {
             view,
             found.unwrap_or_else(|Unindexed| index.read_and_find(view, keys, id)),
         )
-    }
-
-    pub(in crate::concord) async fn tenants_with_queues(
-        &self,
-        plan: ReadPlan,
-        prefix: String,
-    ) -> Result<Vec<String>, Error> {
-        let deadline = Instant::now() + plan.timeout;
-        let seen = self.view(KeyRange::all(), |all| Read::Scan(all), &plan).await?;
-        let search = seen.search(deadline);
-        let tenants = move || {
-            let is_shown = |id: &String| {
-                let mut request = ScanRequest::new(KeyRange::prefix(queue::root(Some(id))));
-                (request.limit, request.output) = (1, ScanOutput::Keys);
-                let page = seen.view().scan_shown(&request, seen.filter());
-                page.is_ok_and(|page| !page.records.is_empty())
-            };
-            let all = tenants_with_queues(seen.view()).into_iter();
-            let shown = all.filter(|id| id.starts_with(&prefix) && is_shown(id));
-            shown.take(QUEUES_LISTED_MAX).collect()
-        };
-        self.running().searching(search, tenants).await
     }
 }
 

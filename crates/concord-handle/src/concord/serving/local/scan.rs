@@ -9,7 +9,7 @@ use concord_core::view::{Direction, ScanOutput, ScanPage, ScanPosition, ScanRequ
 use concord_node::archive::{Purpose, Scope};
 use concord_node::service::AuthorizedView;
 use concord_node::{LocalNode, room};
-use concord_query::{Cursor, queue};
+use concord_query::Cursor;
 use tokio::time::Instant;
 
 use super::{Local, key_pages};
@@ -17,7 +17,6 @@ use crate::concord::Page;
 use crate::concord::scan::ScanKind;
 use crate::error::Error;
 use crate::limits;
-use crate::recipe_name::Kind;
 
 /// After this many bytes, a conversion of records lets other tasks run. That is about a millisecond of work.
 const BYTES_IN_A_TURN: usize = 256 << 10;
@@ -25,20 +24,6 @@ const BYTES_IN_A_TURN: usize = 256 << 10;
 const RECORD_BYTES: usize = 128;
 
 impl Local {
-    /// Answers a remote handle of release 0.11, which does not say whether it lists.
-    pub(in crate::concord) async fn scan_by_form(
-        &self,
-        plan: ReadPlan,
-        request: ScanRequest,
-        cursor: Option<Cursor>,
-    ) -> Result<Page, Error> {
-        let kind = match is_of_listing(&request) {
-            true => ScanKind::Listing,
-            false => ScanKind::Plain,
-        };
-        self.scan(plan, request, cursor, kind).await
-    }
-
     pub(in crate::concord) async fn scan(
         &self,
         plan: ReadPlan,
@@ -172,23 +157,6 @@ pub(in crate::concord) async fn listing_view(
         return node.view(KeyRange::all(), |all| Read::Scan(all), plan).await;
     }
     node.view(range, |range| Read::Scan(range), plan).await
-}
-
-/// Returns whether a scan has the form with which release 0.11 lists queues, services, locks or elections.
-fn is_of_listing(request: &ScanRequest) -> bool {
-    let start = request.range.start();
-    let in_tenant = start.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default();
-    let is_below = |root: &str| start.starts_with(root.as_bytes()) || in_tenant.starts_with(root.as_bytes());
-    if is_below(queue::ROOT) {
-        return true;
-    }
-    if request.output != ScanOutput::Keys {
-        return false;
-    }
-    if request.range.end().is_some() {
-        return is_below(Kind::Service.root());
-    }
-    is_below(Kind::Lock.root()) || is_below(Kind::Election.root())
 }
 
 /// Returns whether a scan needs no filter, and visits so few keys that it delays no other task of the runtime. `past` is the

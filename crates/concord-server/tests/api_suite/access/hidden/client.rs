@@ -220,8 +220,8 @@ impl Client {
     async fn replay(&self, name: &str) -> Answer {
         let (_, bytes) = calls().find(|(known, _)| *known == name).unwrap();
         let answer = answer_call(self.local.node().unwrap().clone(), bytes.into()).await;
-        // An index of the log also counts the entries that only advance the clock. A page contains the time.
-        let follows_clock = ["write_position", "wall_clock", "staleness", "scan_by_form"].contains(&name);
+        // An index of the log also counts the entries that only advance the clock.
+        let follows_clock = ["write_position", "wall_clock", "staleness"].contains(&name);
         shown(&answer.map(|answer| (!follows_clock).then_some(answer.first)))
     }
 
