@@ -14,6 +14,8 @@ pub(super) const TIMED_OUT: &str = "timed out";
 const GATEWAY: [u16; 3] = [502, 503, 504];
 /// The status for missing or wrong credentials.
 const UNAUTHORIZED: u16 = 401;
+/// The status for a method that a server does not accept.
+const METHOD_NOT_ALLOWED: u16 = 405;
 /// The status for a request that is too large.
 const TOO_LARGE: u16 = 413;
 /// An error as a node sends it, with all its details. Older nodes and mock servers may leave them out.
@@ -109,6 +111,9 @@ impl ClientError {
         let cause = match status {
             UNAUTHORIZED => {
                 "a proxy or another server wants its own credentials, as in https://USER:PASSWORD@HOST"
+            }
+            METHOD_NOT_ALLOWED => {
+                "this is not a node, or a proxy must allow the method of this request, such as PATCH"
             }
             _ => "this is not a node (default port: 4000)",
         };

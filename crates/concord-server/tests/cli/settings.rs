@@ -1,9 +1,9 @@
 //! `cluster settings set` beside other changes, and through a proxy without `PATCH`.
 
 use std::net::SocketAddr;
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -57,10 +57,14 @@ async fn proxy(
     address
 }
 
-fn set_at(address: SocketAddr, words: &[&str]) {
+fn try_set_at(address: SocketAddr, words: &[&str]) -> Output {
     let mut command = concord();
     command.args(["--endpoints", &address.to_string()]).args(SET);
-    let output = command.args(words).stdin(Stdio::null()).output().unwrap();
+    command.args(words).stdin(Stdio::null()).output().unwrap()
+}
+
+fn set_at(address: SocketAddr, words: &[&str]) {
+    let output = try_set_at(address, words);
     assert!(output.status.success(), "{}", stderr(&output));
 }
 
@@ -82,26 +86,22 @@ async fn a_change_of_one_setting_does_not_undo_a_concurrent_change_of_another() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_proxy_without_patch_gets_all_settings() {
+async fn a_proxy_without_patch_changes_no_setting() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
-    let error = json!({ "code": "unsupported", "message": "method PATCH is not supported for this path" });
-    let refusal = json!({ "success": false, "error": error }).to_string();
-    for (revisions, body) in [(7, refusal), (8, "<html>Not Allowed</html>".to_owned())] {
-        let length = body.len();
-        let answer = format!("HTTP/1.1 405 \r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}");
-        let way = proxy(node, move |request| {
-            request.starts_with(b"PATCH ").then(|| answer.clone())
-        });
-        let revisions_text = revisions.to_string();
-        set_at(
-            way.await,
-            &["--keep-revisions", &revisions_text, "--keep", "none"],
-        );
-        let compaction = json!({ "keep_ms": null, "keep_revisions": revisions, "keep_bytes": 256 << 20 });
-        let expected = json!({ "value_bytes_max": 16 << 20, "compaction": compaction });
-        assert_eq!(settings(node), expected);
-    }
+    let before = settings(node);
+    let way = proxy(node, |request| {
+        let answer = "HTTP/1.1 405 \r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+        request.starts_with(b"PATCH ").then(|| answer.to_owned())
+    });
+    let output = try_set_at(way.await, &["--keep", "none"]);
+    assert!(!output.status.success());
+    assert!(
+        stderr(&output).contains("a proxy must allow the method"),
+        "{}",
+        stderr(&output)
+    );
+    assert_eq!(settings(node), before);
 }
 
 #[tokio::test]

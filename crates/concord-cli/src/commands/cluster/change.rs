@@ -11,7 +11,7 @@ use crate::args::{Bound, ClientArgs, ClusterCommand, SettingsArgs, SettingsComma
 use crate::error::CliError;
 use crate::output::plain;
 use crate::session::Session;
-use concord_remote::http::{Answer, Client, ClientError, Request};
+use concord_remote::http::Request;
 
 const MEMBERS: &str = "/api/v1/cluster/members";
 const SETTINGS: &str = "/api/v1/cluster/settings";
@@ -25,13 +25,7 @@ pub(crate) async fn run(session: &mut Session, command: &ClusterCommand) -> Resu
             "several endpoints are set: name only the node that leaves, with --endpoints".to_owned(),
         ));
     }
-    let answered = if let ClusterCommand::Settings {
-        change: Some(SettingsCommand::Set(args)),
-        ..
-    } = command
-    {
-        set_settings(&session.client, args).await?
-    } else if matches!(command, ClusterCommand::Snapshot(_)) {
+    let answered = if matches!(command, ClusterCommand::Snapshot(_)) {
         patient(&session.client).await?.send(&request(command)).await?
     } else {
         session.client.send(&request(command)).await?
@@ -136,26 +130,9 @@ pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<
     }
 }
 
-/// `concord cluster settings set`
-async fn set_settings(client: &Client, args: &SettingsArgs) -> Result<Answer, ClientError> {
-    const METHOD_NOT_ALLOWED: u16 = 405;
-    let key = args.idempotency.idempotency_key.as_ref();
-    let change = Request::patch(SETTINGS).json(&changed(Map::new(), args));
-    match client.send(&change.idempotent(key)).await {
-        // A proxy may not allow PATCH, so all settings are replaced.
-        Err(ClientError::Refused { status, .. } | ClientError::Garbled { status, .. })
-            if status == METHOD_NOT_ALLOWED =>
-        {
-            let current = client.send(&Request::get(SETTINGS)).await?.data()?;
-            let replace = Request::put(SETTINGS).json(&changed(current, args));
-            client.send(&replace.idempotent(key)).await
-        }
-        answered => answered,
-    }
-}
-
-/// Returns `settings` with the values from `args`.
-fn changed(mut settings: Map<String, Value>, args: &SettingsArgs) -> Value {
+/// Returns only the settings that `args` names, so that the request undoes no concurrent change of another one.
+fn changed(args: &SettingsArgs) -> Value {
+    let mut settings = Map::new();
     if let Some(bytes) = args.value_bytes_max {
         settings.insert("value_bytes_max".to_owned(), json!(bytes));
     }
@@ -167,9 +144,7 @@ fn changed(mut settings: Map<String, Value>, args: &SettingsArgs) -> Value {
     let given = bounds
         .into_iter()
         .filter_map(|(name, bound)| Some((name.to_owned(), json!(bound?.0))));
-    if let Value::Object(compaction) = settings.entry("compaction").or_insert_with(|| json!({})) {
-        compaction.extend(given);
-    }
+    settings.insert("compaction".to_owned(), Value::Object(given.collect()));
     Value::Object(settings)
 }
 
@@ -236,7 +211,12 @@ fn request(command: &ClusterCommand) -> Request {
             None => Request::get(VOTERS),
         },
         ClusterCommand::Snapshot(_) => Request::post("/api/v1/cluster/snapshot"),
-        ClusterCommand::Settings { .. } => Request::get(SETTINGS),
+        ClusterCommand::Settings { change, .. } => match change {
+            Some(SettingsCommand::Set(args)) => Request::patch(SETTINGS)
+                .json(&changed(args))
+                .idempotent(args.idempotency.idempotency_key.as_ref()),
+            None => Request::get(SETTINGS),
+        },
         ClusterCommand::Limit { limit, .. } => match limit {
             Some(Bound(bytes)) => Request::put(LIMIT).json(&json!({ "limit_bytes": bytes })),
             None => Request::get(LIMIT),
