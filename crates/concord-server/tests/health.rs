@@ -11,6 +11,7 @@
     reason = "tests fail by panicking, and say what they skip"
 )]
 
+mod access;
 mod data;
 mod files;
 mod members;
@@ -65,6 +66,7 @@ sabotages![
     files::archive,
     data::clock,
     files::audit,
+    access::access,
     members::secret,
     files::encryption,
     settings::settings,

@@ -51,6 +51,8 @@ impl<R: Records> Policy<R> {
                     "no longer required of"
                 };
                 report(format!("authentication: {what} every client"));
+            } else if edit.key == stored::PROTECTED {
+                report("authentication: the cluster is protected".to_owned());
             }
         }
         for edit in change.namespaces.iter().filter(|edit| !edit.delete_keys) {

@@ -278,7 +278,6 @@ fn make_root(concord: &LocalNode, root: Root) {
 /// Starts the background work that ends with the consensus node.
 fn start_tasks(concord: &LocalNode, config: &Config) {
     crate::lifecycle::background::declared::start(concord, config);
-    crate::lifecycle::background::protection::start(concord, config);
     crate::backups::backup::schedule(concord, &config.backup);
     crate::observability::inquiry::serve(concord);
     crate::requests::disk_questions::spawn(concord);

@@ -1,5 +1,8 @@
-//! Creates the first token, which has all rights. The first node that can do so creates it through the log, if no
-//! existing token can administer the cluster. With [`Config::recover_root`], the node creates it in any case.
+//! Protects the cluster, and creates the first token, which has all rights.
+//!
+//! One write records that a member has run with `auth.mode = "on"`, and creates the token if no other one can administer the
+//! cluster. Nothing undoes that record, so no later start revives a revoked secret. Only [`Config::recover_root`] creates the
+//! token again. Not here: the effect of the record (`requests::authorizer`).
 //!
 //! The secret is determined before the node starts. A file that cannot be written is therefore reported before a token
 //! with an unknown secret exists. A generated secret is returned to one caller, or saved just before its token is created.
@@ -11,20 +14,21 @@ use std::{fs, io};
 use concord_auth::policy::{Lifetime, NewToken};
 use concord_auth::token::{ENTROPY_BYTES, Secret, TokenHash, TokenId};
 use concord_auth::{BuiltinRole, Name, Permissions, Policy, PolicyError};
-use concord_core::PolicyChange;
+use concord_core::ids::Timestamp;
+use concord_core::{PolicyChange, ReadView};
 use concord_input::secret::read_credential;
 use concord_input::value::{Origin, clean};
-use concord_raft::ReadConsistency;
 use concord_raft::os::OsDisk;
 use concord_raft::ports::{Disk as _, OpenMode};
+use concord_raft::{ReadConsistency, StopReason};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::configuration::config::{AuthMode, Config, ConfigError, RootToken};
 use crate::error::{Error, ErrorKind};
-use crate::lifecycle::background::protection;
 use crate::lifecycle::local::WeakNode;
 use crate::limits::BOOTSTRAP_PAUSE;
+use crate::requests::authorizer::Caller;
 use crate::requests::compression::blocking;
 use crate::requests::service::{self, Service};
 
@@ -38,12 +42,20 @@ const FILE: &str = "auth.root_token_file";
 /// The timeout of one attempt.
 const PATIENCE: Duration = Duration::from_secs(5);
 
+/// What a node reports of a protected cluster without an administrator.
+pub(crate) const NO_ADMINISTRATOR: &str = "no valid token can administer the cluster";
+/// What an operator does then.
+pub(crate) const RECOVER_ROOT: &str =
+    "start one node once with auth.recover_root = true and a new root token";
+
 /// What an attempt to create the token has found or done.
-struct Attempt {
-    /// Whether the secret is a token now.
-    is_made: bool,
-    /// The token that has got the rights of an administrator. `None`: nothing was changed.
-    raised: Option<Raised>,
+enum Attempt {
+    /// The secret is a token. `None`: it had its rights before.
+    Made(Option<Raised>),
+    /// The secret is no token, and others can administer the cluster.
+    OtherAdministrators,
+    /// The secret is no token, and no other one can administer the cluster.
+    NoAdministrator,
 }
 
 /// A token that has got the rights of an administrator.
@@ -64,7 +76,8 @@ pub(crate) struct Root {
     saved_in: Option<PathBuf>,
     /// Whether that file has this secret.
     is_saved: bool,
-    /// Whether the node records that its cluster is protected.
+    /// Whether the node records that its cluster is protected. A stand-in does not. The directory may still name the tokens of
+    /// an earlier program, although its application now runs open, and the record would lock all of its clients out.
     is_protecting: bool,
     /// Whether to create the token although others can administer the cluster.
     is_recovery: bool,
@@ -87,7 +100,7 @@ impl Root {
             is_drawn,
             saved_in: is_to_save.then(|| config.data_dir.join(RootToken::SAVED_IN)),
             is_saved: false,
-            is_protecting: protection::applies(config),
+            is_protecting: config.auth == AuthMode::On && !config.run_mode.inherits_auth,
             is_recovery: config.recover_root,
         }))
     }
@@ -96,37 +109,54 @@ impl Root {
         self.secret.hash()
     }
 
-    /// Creates the token as soon as the node can, unless another token can administer the cluster.
-    pub(crate) async fn make(mut self, concord: WeakNode, made: oneshot::Sender<Option<Secret>>) {
-        loop {
-            let Some(concord) = concord.upgrade() else { return };
-            match self.attempt(concord.service()).await {
-                Ok(Attempt { is_made, raised }) => {
-                    if let Some(raised) = raised {
-                        self.warn_of(&raised);
-                    }
-                    self.report_file(is_made);
-                    concord.running().root_is_there();
-                    if !is_made && !self.is_drawn {
-                        tracing::warn!(
-                            "the configured root token is not a token of this cluster, which has other \
-                             administrators: use the token of an administrator, or configure on all nodes \
-                             the token that the cluster was created with"
-                        );
-                    }
-                    let shown = is_made && self.is_drawn && self.saved_in.is_none();
-                    // Fails only if the caller that waited for the secret has gone. The secret is then lost.
-                    let _ = made.send(shown.then_some(self.secret));
-                    return;
-                }
-                Err(error) => tracing::debug!(%error, "cannot create the root token now, trying again"),
-            }
-            if concord.running().is_stopped() {
+    /// Protects the cluster as soon as the node can, and each cluster that the node enters later. Ends with the node.
+    pub(crate) async fn make(mut self, weak: WeakNode, made: oneshot::Sender<Option<Secret>>) {
+        let mut made = Some(made);
+        while let Some(concord) = weak.upgrade() {
+            if concord.running().is_stopped() || concord.stopped().borrow().is_some() {
                 return;
             }
+            let mut stopped = concord.service().node().stopped();
+            let attempt = match self.attempt(concord.service()).await {
+                Ok(attempt) => attempt,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot create the root token now, trying again");
+                    drop(concord);
+                    tokio::time::sleep(BOOTSTRAP_PAUSE).await;
+                    continue;
+                }
+            };
+            self.report(&attempt);
+            concord.running().root_is_there();
+            let is_shown = matches!(attempt, Attempt::Made(_)) && self.is_drawn && self.saved_in.is_none();
+            if let Some(made) = made.take() {
+                // Fails only if the caller that waited for the secret has gone. The secret is then lost.
+                let _ = made.send(is_shown.then(|| self.secret.clone()));
+            }
+            // The recovery applies to this start, and not to a restart within the process.
+            self.is_recovery = false;
             drop(concord);
+            drop(stopped.wait_for(Option::is_some).await);
+            if !self.is_protecting || !matches!(*stopped.borrow(), Some(StopReason::Restart { .. })) {
+                return;
+            }
             tokio::time::sleep(BOOTSTRAP_PAUSE).await;
         }
+    }
+
+    /// Tells the operator what has become of the secret.
+    fn report(&mut self, attempt: &Attempt) {
+        match attempt {
+            Attempt::Made(Some(raised)) => self.warn_of(raised),
+            Attempt::OtherAdministrators if !self.is_drawn => tracing::warn!(
+                "the configured root token is not a token of this cluster, which has other administrators: use the token \
+                 of an administrator, and remove the configured one from all nodes if it was revoked"
+            ),
+            Attempt::NoAdministrator => tracing::warn!("{NO_ADMINISTRATOR}: {RECOVER_ROOT}"),
+            Attempt::Made(None) | Attempt::OtherAdministrators => {}
+        }
+        self.report_file(matches!(attempt, Attempt::Made(_)));
+        self.is_saved = false;
     }
 
     /// Logs that a recovery has given a configured secret all rights. An operator may have revoked it on purpose.
@@ -159,88 +189,88 @@ impl Root {
         }
     }
 
-    /// Tries to create the token once.
+    /// Tries once to protect the cluster and to create the token.
     async fn attempt(&mut self, service: &Service) -> Result<Attempt, Error> {
-        if self.is_protecting {
-            // First, so that a node which reports its first token has protected its cluster.
-            protection::record(service).await?;
-        }
-        if let Some(path) = self.saved_in.clone().filter(|_| !self.is_saved) {
-            // The file may have the token of an earlier start, which must stay.
-            if !self.is_recovery && has_administrator(service).await? {
-                return Ok(Attempt {
-                    is_made: false,
-                    raised: None,
-                });
-            }
+        // The file may have the token of an earlier start, which must stay unless this start creates one.
+        if let Some(path) = self.saved_in.clone().filter(|_| !self.is_saved)
+            && self.is_due_now(service).await?
+        {
             save(path, self.secret.clone()).await?;
             self.is_saved = true;
         }
-        self.create(service).await
-    }
-
-    async fn create(&self, service: &Service) -> Result<Attempt, Error> {
-        let hash = self.secret.hash();
-        let (attempt, _) = service
-            .change_policy(
-                &crate::requests::authorizer::Caller::Embedder,
-                |policy, now| {
-                    if policy.has_administrator(now)? && !self.is_recovery {
-                        let is_made = policy.recognize(&hash, now).is_ok();
-                        let raised = None;
-                        return Ok((PolicyChange::unjudged(Vec::new()), Attempt { is_made, raised }));
-                    }
-                    let admin = Name::new(BuiltinRole::Admin.name())?;
-                    if let Ok(known) = policy.token(hash.id()) {
-                        let edits = policy.grant_role(known.id, &admin)?;
-                        let raised = (!edits.is_empty()).then_some(Raised {
-                            id: known.id,
-                            name: known.name,
-                            is_new: false,
-                        });
-                        let is_made = true;
-                        return Ok((
-                            PolicyChange::new(policy.revision(), edits),
-                            Attempt { is_made, raised },
-                        ));
-                    }
-                    // Tokens may exist from a time in which authentication was off.
-                    let name = Name::new(ROOT)?;
-                    let is_free = policy.token_named(&name).is_err();
-                    let token = NewToken {
-                        hash,
-                        name: is_free.then_some(name),
-                        lifetime: Lifetime {
-                            now,
-                            expires_at: None,
-                        },
-                        permissions: Permissions::NONE,
-                        roles: vec![admin],
-                    };
-                    let edits = policy.create_token(&token)?;
-                    let raised = Some(Raised {
-                        id: hash.id(),
-                        name: token.name,
-                        is_new: true,
-                    });
-                    let is_made = true;
-                    Ok((
-                        PolicyChange::new(policy.revision(), edits),
-                        Attempt { is_made, raised },
-                    ))
-                },
-                PATIENCE,
-            )
-            .await?;
+        let plan = |policy: &Policy<&ReadView>, now| self.plan(policy, now);
+        let (attempt, _) = service.change_policy(&Caller::Embedder, plan, PATIENCE).await?;
         Ok(attempt)
     }
-}
 
-async fn has_administrator(service: &Service) -> Result<bool, Error> {
-    let deadline = Instant::now() + PATIENCE;
-    let latest = service.node().read(ReadConsistency::Leader, deadline).await?;
-    let found = Policy::of(&latest.view).has_administrator(service.present(&latest.view));
-    Ok(found.map_err(PolicyError::from)?)
+    async fn is_due_now(&self, service: &Service) -> Result<bool, Error> {
+        let deadline = Instant::now() + PATIENCE;
+        let latest = service.node().read(ReadConsistency::Leader, deadline).await?;
+        Ok(self.is_due(&Policy::of(&latest.view), service.present(&latest.view))?)
+    }
+
+    /// Returns whether the next write of this node creates the token.
+    fn is_due(&self, policy: &Policy<&ReadView>, now: Timestamp) -> Result<bool, PolicyError> {
+        Ok(self.is_recovery || (self.protects(policy) && !policy.has_administrator(now)?))
+    }
+
+    fn protects(&self, policy: &Policy<&ReadView>) -> bool {
+        self.is_protecting && !policy.is_protected()
+    }
+
+    /// Returns the one write that protects the cluster and creates the token, as far as these are due.
+    fn plan(
+        &self,
+        policy: &Policy<&ReadView>,
+        now: Timestamp,
+    ) -> Result<(PolicyChange, Attempt), PolicyError> {
+        let mut change = match self.protects(policy) {
+            true => policy.protect(),
+            false => PolicyChange::new(policy.revision(), Vec::new()),
+        };
+        let hash = self.secret.hash();
+        // No user would get a secret that is not in its file.
+        let is_known = self.saved_in.is_none() || self.is_saved;
+        if !is_known || !self.is_due(policy, now)? {
+            let attempt = match policy.has_administrator(now)? {
+                false => Attempt::NoAdministrator,
+                true if policy.recognize(&hash, now).is_ok() => Attempt::Made(None),
+                true => Attempt::OtherAdministrators,
+            };
+            return Ok((change, attempt));
+        }
+        let admin = Name::new(BuiltinRole::Admin.name())?;
+        if let Ok(known) = policy.token(hash.id()) {
+            let edits = policy.grant_role(known.id, &admin)?;
+            let raised = (!edits.is_empty()).then_some(Raised {
+                id: known.id,
+                name: known.name,
+                is_new: false,
+            });
+            change.edits.extend(edits);
+            return Ok((change, Attempt::Made(raised)));
+        }
+        // Tokens may exist from a time in which authentication was off.
+        let name = Name::new(ROOT)?;
+        let is_free = policy.token_named(&name).is_err();
+        let token = NewToken {
+            hash,
+            name: is_free.then_some(name),
+            lifetime: Lifetime {
+                now,
+                expires_at: None,
+            },
+            permissions: Permissions::NONE,
+            roles: vec![admin],
+        };
+        change.edits.extend(policy.create_token(&token)?);
+        let raised = Raised {
+            id: hash.id(),
+            name: token.name,
+            is_new: true,
+        };
+        Ok((change, Attempt::Made(Some(raised))))
+    }
 }
 
 /// Replaces the file with a generated secret, atomically and durably. Pauses after a failure, which it logs.

@@ -311,6 +311,28 @@ async fn the_first_start_makes_a_root_token_once() {
     db.shutdown().await.unwrap();
 }
 
+/// One write protects the cluster and creates the token, so a start that ends early has done both or nothing.
+#[tokio::test]
+async fn a_first_start_that_ends_at_any_step_still_gets_its_root_token() {
+    use concord_kv::config::RootToken;
+    use concord_kv::{Config, Secret};
+    for steps in (0..12).map(|power| (1 << power) - 1) {
+        let dir = tempfile::tempdir().unwrap();
+        let given = || RootToken::Given(Secret::new(super::cluster::ROOT));
+        let open = || Concord::open(Config::at(dir.path()).with_auth().root_token(given()));
+        let db = open().await.unwrap();
+        for _ in 0..steps {
+            tokio::task::yield_now().await;
+        }
+        db.shutdown().await.unwrap();
+        let db = open().await.unwrap();
+        db.wait_until_ready(Duration::from_secs(30)).await.unwrap();
+        assert!(db.as_principal(super::cluster::ROOT).whoami().await.is_ok());
+        assert_eq!(db.service().node().published().view.policy_revision(), 1);
+        db.shutdown().await.unwrap();
+    }
+}
+
 /// A cluster that enables authentication later gets a root token, even if it already has other tokens.
 #[tokio::test]
 async fn a_cluster_without_an_administrator_gets_a_root_token() {

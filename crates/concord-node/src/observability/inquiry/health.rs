@@ -275,6 +275,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         clocks: Vec::new(),
         slow_syncs_ms: Vec::new(),
         requires_tokens: Vec::new(),
+        has_administrator: security::has_administrator(service, &state.view),
         queues: None,
     };
     for (member, answers) in members.into_iter().zip(answers) {

@@ -88,7 +88,8 @@ pub(super) fn keeps_policy(choice: RestoredPolicy, file: &BackupFile, current: &
 /// Returns whether a client has written to a cluster, even if it has only created and revoked a token.
 fn is_used(view: &ReadView) -> bool {
     let policy = Policy::of(view);
-    let own_changes = u64::from(policy.has_no_tokens() == Ok(false)) + u64::from(policy.is_protected());
+    // One write protects the cluster and creates its first token.
+    let own_changes = u64::from(policy.has_no_tokens() == Ok(false) || policy.is_protected());
     has_content(view) || policy.revision() > own_changes
 }
 

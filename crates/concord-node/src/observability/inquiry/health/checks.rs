@@ -15,6 +15,8 @@ use super::{Choice, Clocks, HealthFinding, OtherCluster, Recovery, Trials, Vital
 use crate::lifecycle::local::comparisons::Comparison;
 use crate::observability::metrics::Queues;
 
+/// The name of the check for an administrator.
+pub(super) const ACCESS: &str = "access";
 /// How many members a finding names as not checked.
 const UNCHECKED_NAMED_MAX: usize = 8;
 
@@ -50,6 +52,8 @@ pub(super) struct Cluster {
     pub(super) compacted_ms_ago: Option<u64>,
     /// The members that have answered whether they let only clients with a token in.
     pub(super) requires_tokens: Vec<(MemberStatus, bool)>,
+    /// Whether a valid token can administer the cluster. `None`: the node that asks needs no tokens, or has no data at present.
+    pub(super) has_administrator: Option<bool>,
     /// The size of the log's files on the node that asks. The other members have about the same entries.
     pub(super) log_bytes: u64,
     pub(super) members: Vec<(MemberStatus, Result<Vitals, InquiryError>)>,
@@ -189,7 +193,7 @@ enum Answer {
 type Evaluate = fn(&Cluster, &mut Check);
 
 /// Each check has a sabotage in the test `health` of `concord-server`, and a row in `docs/operations/health.md`.
-const CHECKS: [(&str, &[Answer], Evaluate); 22] = [
+const CHECKS: [(&str, &[Answer], Evaluate); 23] = [
     ("quorum", &[], Cluster::quorum),
     ("clusters", &[Answer::OtherClusters], Cluster::clusters),
     ("members", &[], |cluster, check| {
@@ -228,6 +232,7 @@ const CHECKS: [(&str, &[Answer], Evaluate); 22] = [
     ),
     ("clock", &[Answer::Recovery, Answer::Clocks], Cluster::clock),
     ("audit", &[Answer::Vitals, Answer::Trials], Cluster::audit),
+    (ACCESS, &[], Cluster::access),
     ("secret", &[Answer::Vitals], Cluster::secret),
     (
         "encryption",

@@ -5,6 +5,7 @@ use std::time::Duration;
 use concord_raft::log::Host;
 use concord_raft::tasks::spawn_alone;
 
+use super::checks::ACCESS;
 use super::trials::Occasion;
 use super::{Health, HealthFinding, HealthLevel};
 use crate::lifecycle::local::running::Running;
@@ -67,20 +68,22 @@ pub(super) fn record(node: &LocalNode, health: &Health) {
     };
 }
 
-/// Logs each check once when it becomes degraded, and once when that ends.
+/// Logs each check once when it becomes degraded, and once when that ends. The warning of `access` is logged too, because
+/// no token may be left that can ask for the health.
 fn log_changes(health: &Health, logged: &mut Vec<&'static str>) {
-    let is_failing = |found: &&HealthFinding| found.level >= HealthLevel::Degraded;
+    let is_failing = |found: &&HealthFinding| match found.check {
+        ACCESS => found.level > HealthLevel::Ok,
+        _ => found.level >= HealthLevel::Degraded,
+    };
     let before = std::mem::take(logged);
     for found in health.findings.iter().filter(is_failing) {
         if !before.contains(&found.check) {
             let (check, advice) = (found.check, found.advice.as_deref());
-            tracing::warn!(
-                check,
-                advice,
-                "the cluster is {}: {}",
-                found.level.name(),
-                found.message
-            );
+            let state = match found.level {
+                HealthLevel::Ok | HealthLevel::Warning => "at risk",
+                HealthLevel::Degraded | HealthLevel::Unavailable => found.level.name(),
+            };
+            tracing::warn!(check, advice, "the cluster is {state}: {}", found.message);
         }
         if !logged.contains(&found.check) {
             logged.push(found.check);

@@ -1,9 +1,20 @@
-//! The checks `certificates`, `audit` and `secret`, and the part of `members` about tokens.
+//! The checks `certificates`, `audit`, `access` and `secret`, and the part of `members` about tokens.
 
+use concord_auth::Policy;
+use concord_core::ReadView;
 use concord_core::plural::counted;
 
 use super::HealthLevel::{Degraded, Warning};
 use super::checks::{Check, Cluster};
+use crate::lifecycle::first_token::{NO_ADMINISTRATOR, RECOVER_ROOT};
+use crate::requests::service::Service;
+
+/// Returns `None` if clients need no token, or the cluster has yet to be protected. An unreadable token counts as none.
+pub(super) fn has_administrator(service: &Service, view: &ReadView) -> Option<bool> {
+    let policy = Policy::of(view);
+    let is_protected = service.requires_tokens() && (policy.is_protected() || policy.requires_tokens());
+    is_protected.then(|| policy.has_administrator(service.present(view)) == Ok(true))
+}
 
 impl Cluster {
     pub(super) fn certificates(&self, check: &mut Check) {
@@ -96,6 +107,14 @@ impl Cluster {
                 "{count} of {} members write an audit log, and have its files",
                 self.members.len()
             ));
+        }
+    }
+
+    pub(super) fn access(&self, check: &mut Check) {
+        match self.has_administrator {
+            Some(true) => check.or_ok("a valid token can administer the cluster".to_owned()),
+            Some(false) => check.add(Warning, NO_ADMINISTRATOR.to_owned(), RECOVER_ROOT),
+            None => {}
         }
     }
 

@@ -44,6 +44,7 @@ fn healthy() -> Cluster {
         clocks: (1..=4).map(|id| (member(id).0, Clocks::default())).collect(),
         slow_syncs_ms: Vec::new(),
         requires_tokens: Vec::new(),
+        has_administrator: None,
         disk_shortage: None,
         compacted_ms_ago: None,
         queues: Some(crate::metrics::Queues::default()),
