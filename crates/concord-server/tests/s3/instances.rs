@@ -73,19 +73,23 @@ impl Fleet {
 
     fn start(&mut self, ids: &[u64]) {
         for id in ids {
-            let (mut command, node) = (self.command(), self.cluster.node(*id));
-            command.args([
-                "start",
-                "--http",
-                &node.http.to_string(),
-                "--peer",
-                &node.peer.to_string(),
-            ]);
-            command
-                .args(["--node-id", &id.to_string(), "--data-dir"])
-                .arg(node.data_dir());
-            node.start_as(command);
+            self.start_at(*id, self.node(*id).peer);
         }
+    }
+
+    fn start_at(&mut self, id: u64, peer: std::net::SocketAddr) {
+        let (mut command, node) = (self.command(), self.cluster.node(id));
+        command.args([
+            "start",
+            "--http",
+            &node.http.to_string(),
+            "--peer",
+            &peer.to_string(),
+        ]);
+        command
+            .args(["--node-id", &id.to_string(), "--data-dir"])
+            .arg(node.data_dir());
+        node.start_as(command);
     }
 
     async fn start_ready(&mut self, ids: &[u64]) {
@@ -191,6 +195,23 @@ async fn the_setting_off_and_on_again_undoes_no_write() {
     fleet.start_ready(&[5]).await;
     for key in ["before", "first", "second"] {
         fleet.has(5, key).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_instances_find_each_other_at_new_addresses() {
+    let mut fleet = Fleet::new(&[]).await;
+    fleet.start_ready(&[1, 2, 3]).await;
+    fleet.await_voters(1, 3).await;
+    fleet.put(1, "before").await;
+    for id in 1..=3 {
+        fleet.cluster.node(id).kill();
+    }
+    for id in 1..=3 {
+        fleet.start_at(id, crate::process::free_address());
+    }
+    for id in 1..=3 {
+        fleet.has(id, "before").await;
     }
 }
 

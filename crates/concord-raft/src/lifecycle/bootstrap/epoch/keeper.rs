@@ -1,7 +1,7 @@
 //! The task that reads the cluster record for the life cycle, and keeps the lease of this node.
 //!
 //! The leader reads and renews the record. A node that follows it asks the leader for the rest of its lease, and sends no
-//! request to the location. Every other node reads the record often.
+//! request to the location. Every other node reads the record often, and a voter among them adds its address.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,6 +142,8 @@ impl<M: Machine> Keeper<'_, M> {
             }
             if leads || follows {
                 self.update(leads, true).await;
+            } else if serves {
+                node.record_own_address().await;
             }
         } else if leads && !has_failed {
             self.update(true, false).await;
@@ -282,6 +284,25 @@ impl<M: Machine> Formation<M> {
                 lease.extend(sent, stated.lease_left.min(lease::length(after)));
             }
         }
+    }
+
+    /// Adds the address of a voter without a leader to the record. Voters that have all moved find each other in no other way.
+    ///
+    /// It removes no former address, because another voter may have that now. The next leader writes the true list.
+    async fn record_own_address(&self) {
+        let own = self.engine.node_id.get();
+        let is_voter = self.engine.membership().voter_ids().any(|voter| voter == own);
+        let (Some(address), Some(mut record)) = (self.address(), self.epochs.record()) else {
+            return;
+        };
+        let is_listed = record.members.iter().any(|member| member == address);
+        if !is_voter || is_listed || record.number == 0 || !self.is_open_here(&record) {
+            return;
+        }
+        record.members.insert(0, address.to_owned());
+        record.members.truncate(MEMBERS_MAX);
+        // After a failure or a conflict, the next read finds the address missing again.
+        drop(self.write_record(record).await);
     }
 
     /// Returns the addresses that the record has.
