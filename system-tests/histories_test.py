@@ -16,7 +16,7 @@ import time
 from checked_load import call, wait
 
 PROGRAMS = {"o": sys.argv[1], "n": sys.argv[2]}
-# The releases of the nodes. The second cluster has the higher revision.
+# The releases of the nodes. The second cluster is the older one, and has the higher revision.
 LAYOUTS = ["ooo nnn", "nnn ooo", "onn noo", "nnn onn", "onn nnn"]
 LOWER, HIGHER = [0, 1, 2], [3, 4, 5]
 STABLE_SECONDS = 10
@@ -70,8 +70,8 @@ class Site:
 def check(layout):
     site = Site(layout)
     try:
-        site.form(LOWER, writes=2)
         site.form(HIGHER, writes=8)
+        site.form(LOWER, writes=2)
         site.kill(LOWER)
         site.start(LOWER, LOWER + HIGHER)
         site.check_that_only_the_higher_serves()
@@ -81,32 +81,5 @@ def check(layout):
     print(f"{layout}: only the cluster with the higher revision serves")
 
 
-def check_equal_lists():
-    """Release 0.6.0 does not stop for an equal list of addresses. So one cluster has to finish its upgrade."""
-    site = Site("onn noo")
-    everyone = LOWER + HIGHER
-
-    def is_reported():
-        health = subprocess.run([PROGRAMS["n"], "--endpoints", site.http[1], "health"], capture_output=True, text=True)
-        return health.returncode != 0 and "two clusters" in health.stdout
-
-    try:
-        site.form(LOWER, writes=2)
-        site.form(HIGHER, writes=8)
-        site.kill(everyone)
-        site.start(everyone, everyone, "127.0.0.1")
-        wait(f"health reports both clusters; see {site.work}", is_reported)
-        site.kill([0])
-        site.programs[0] = PROGRAMS["n"]
-        site.start([0], everyone, "127.0.0.1")
-        site.check_that_only_the_higher_serves()
-    finally:
-        site.kill(site.nodes)
-    shutil.rmtree(site.work)
-    print("equal lists: the cluster without an old node stops")
-
-
-if "0.6.0" in subprocess.check_output([PROGRAMS["o"], "--version"], text=True).split():
-    check_equal_lists()
 for layout in LAYOUTS:
     check(layout)

@@ -144,7 +144,7 @@ async fn a_leftover_member_stops_nothing_and_is_shown_as_what_it_is() {
 }
 
 #[tokio::test]
-async fn former_members_do_not_stop_a_restored_cluster() {
+async fn former_members_stop_a_restored_cluster_only_with_a_quorum() {
     let _alone = alone().await;
     let mut site = Site(Cluster::of(6));
     site.form().await;
@@ -166,17 +166,19 @@ async fn former_members_do_not_stop_a_restored_cluster() {
     put(site.node(1), "since").await;
     site.start(&[4]);
     prints(site.node(1), &["health"], "there are two clusters").await;
+    has(site.node(2), "since").await;
+    assert!(!has_yielded(site.node(1)) && !has_yielded(site.node(2)));
     // The former members have moved, so one more needs the address of the first to find it.
     site.0.node(3).kill();
     site.0.node(3).wipe();
     std::fs::rename(site.node(6).data_dir(), site.node(3).data_dir()).unwrap();
     site.start(&[3]);
-    eventually("the former members yield", async || {
-        (has_yielded(site.node(3)) && has_yielded(site.node(4))).then_some(())
+    eventually("both clusters stop", async || {
+        (1..=4).all(|id| has_yielded(site.node(id))).then_some(())
     })
     .await;
+    choice::keep_own(site.node(2)).await;
     has(site.node(2), "since").await;
-    assert!(!has_yielded(site.node(1)) && !has_yielded(site.node(2)));
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Decides whether a member serves no client because of another cluster, and when that hold lasts (I28, ADR 126).
 //!
 //! ```text
-//!   serves ──▶ holds ── the other cluster continues ──▶ recorded ── only an operator ──▶ a new cluster
+//!   serves ──▶ holds ── the other cluster continues, or a stalemate ──▶ recorded ── only an operator ──▶ a new cluster
 //!      ▲         │
 //!      └─────────┘ the other cluster has stopped too, and has the lower rank
 //! ```
@@ -10,6 +10,7 @@
 mod tests;
 
 use super::inputs::Cluster;
+use super::rank::{self, Stalemate};
 use super::{Hold, Inputs, reasons};
 use crate::cluster_id::{self, Lineage, Origin};
 use crate::consensus::message::inventory::RecordedHold;
@@ -84,7 +85,7 @@ fn beside(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> Hold {
     let is_replaced = is_replaced_for_good(inputs, own_id, other.id);
     let mut recorded = inputs.hold_of(own_id);
     // A replaced cluster records no hold, because it records its successor.
-    if recorded.is_none() && !is_replaced && is_certain(inputs, own_id, other.id) {
+    if recorded.is_none() && !is_replaced && is_certain(inputs, own_id, other) {
         recorded = Some(RecordedHold {
             other: other.id,
             revision: inputs.revision_of(other.id),
@@ -124,10 +125,11 @@ fn reason(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> String {
     reasons::second_cluster(inputs, other)
 }
 
-/// I28: returns whether this cluster has writes and has stopped, and the other one continues.
+/// I28: returns whether this cluster has writes and has stopped, and no later fact can let it serve again.
 ///
-/// The facts of this cluster then stand still, and those of the other can only rise. So the other never records a hold too.
-fn is_certain(inputs: &Inputs, own_id: u128, other: u128) -> bool {
+/// The facts of this cluster then stand still, and those of the other can only rise. So the other records a hold too only in a
+/// stalemate.
+fn is_certain(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> bool {
     // A node with a cluster record records no hold, because that record says which log serves.
     if inputs.rules.from_archive {
         return false;
@@ -136,8 +138,14 @@ fn is_certain(inputs: &Inputs, own_id: u128, other: u128) -> bool {
     if !inputs.profiles_of(own_id).any(|node| node.has_writes) {
         return false;
     }
-    let continues = inputs.serves(other) && inputs.profiles_of(other).all(|node| !node.is_held);
-    continues && stands_still(inputs, own_id) && !mutant!("hold-is-not-recorded")
+    let is_settled = match rank::stalemate_with(inputs, own_id, other) {
+        // The older cluster would take an earlier record as leave to serve on.
+        Some(Stalemate::Younger) => inputs.has_yielded(other.id),
+        // So would the younger one, in whatever state it is.
+        Some(Stalemate::Older) => inputs.has_hold_for(other.id, own_id),
+        None => inputs.serves(other.id) && inputs.profiles_of(other.id).all(|node| !node.is_held),
+    };
+    is_settled && stands_still(inputs, own_id) && !mutant!("hold-is-not-recorded")
 }
 
 /// Returns whether the rank of this cluster can no longer rise: its nodes have stopped, and one has applied all their entries.

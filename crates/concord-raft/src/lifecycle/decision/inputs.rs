@@ -252,6 +252,11 @@ impl Inputs {
         self.profiles_of(cluster_id).find_map(|node| node.hold)
     }
 
+    /// Returns whether a cluster has recorded a hold for another one.
+    pub(super) fn has_hold_for(&self, cluster_id: u128, other: u128) -> bool {
+        self.hold_of(cluster_id).is_some_and(|hold| hold.other == other)
+    }
+
     /// Returns the highest revision among the answering nodes of a cluster.
     pub(super) fn revision_of(&self, cluster_id: u128) -> Revision {
         let revisions = self.profiles_of(cluster_id).map(|node| node.revision);

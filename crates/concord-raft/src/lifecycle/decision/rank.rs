@@ -1,7 +1,7 @@
 //! Decides which of two clusters stops serving (I28, ADR 126).
 //!
-//! The nodes of both clusters call [`yields`] with the same facts, so at most one of the two stops. The facts can change
-//! between their calls. Then both may stop for a moment. `hold` records the result when it is certain.
+//! The nodes of both clusters call [`yields`] with the same facts, so at most one of the two stops, except in a [`Stalemate`].
+//! The facts can change between their calls. Then both may stop for a moment. `hold` records the result when it is certain.
 
 #[cfg(test)]
 mod tests;
@@ -41,6 +41,15 @@ struct Relation {
     has_same_settings: bool,
     /// Whether one was recovered from the other, or both from a third one.
     has_same_family: bool,
+    /// Whether `concord cluster choose` works for the two.
+    can_choose: bool,
+}
+
+/// The part of a cluster in a stalemate: both have writes, and only its revision speaks for the younger one. Both stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stalemate {
+    Older,
+    Younger,
 }
 
 /// I28: returns whether `own` must not serve beside `other`. The first case that applies decides.
@@ -69,7 +78,32 @@ fn yields(own: &History, other: &History, relation: Relation) -> bool {
     if own.has_own_writes != other.has_own_writes {
         return other.has_own_writes;
     }
-    own.rank(other, relation) < other.rank(own, relation) && !mutant!("outranked-cluster-keeps-serving")
+    let is_outranked = own.rank(other, relation) < other.rank(own, relation);
+    (is_outranked || stalemate(own, other, relation).is_some()) && !mutant!("outranked-cluster-keeps-serving")
+}
+
+/// Returns the part of `own` if the two are in a stalemate. A few heartbeats give a new cluster a higher revision than the one
+/// with the data, so that revision must not decide.
+fn stalemate(own: &History, other: &History, relation: Relation) -> Option<Stalemate> {
+    let is_contender = |one: &History, two: &History| {
+        one.has_writes && one.has_quorum && one.may_stop_for(two, relation) && !one.replaces(two, relation)
+    };
+    if !relation.can_choose || !is_contender(own, other) || !is_contender(other, own) {
+        return None;
+    }
+    let ours = own.rank(other, relation);
+    let theirs = other.rank(own, relation);
+    // One of the cases before the revision decides.
+    if own.has_own_writes != other.has_own_writes
+        || ours.is_no_copy != theirs.is_no_copy
+        || ours.sibling_id != theirs.sibling_id
+    {
+        return None;
+    }
+    match (ours.age, ours.id) > (theirs.age, theirs.id) {
+        true => (own.written <= other.written).then_some(Stalemate::Older),
+        false => (other.written <= own.written).then_some(Stalemate::Younger),
+    }
 }
 
 /// The order of two clusters that can both serve. The first field that differs decides, and the greater cluster continues.
@@ -176,10 +210,25 @@ pub(super) fn yields_to(inputs: &Inputs, other: &Cluster<'_>) -> bool {
     if inputs.is_chosen_over(own_id, other.id) {
         return false;
     }
-    // This cluster serves on if the other has recorded a hold for it, because that one never serves again.
-    if inputs.hold_of(other.id).is_some_and(|hold| hold.other == own_id) {
-        return false;
+    // This cluster serves if the other has recorded a hold for it, because that one never serves again. But in a stalemate the
+    // younger cluster records its hold first, and the older one stays stopped.
+    if inputs.has_hold_for(other.id, own_id) {
+        let mut own_nodes = inputs.profiles_of(own_id);
+        let has_stopped = own_nodes.any(|node| node.yields_to == Some(other.id));
+        return has_stopped && stalemate_with(inputs, own_id, other) == Some(Stalemate::Older);
     }
+    let [own, theirs] = histories(inputs, own_id, other);
+    yields(&own, &theirs, Relation::of(inputs, own_id, other))
+}
+
+/// Returns the part of the cluster of this member, if it is in a stalemate with another one.
+pub(super) fn stalemate_with(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> Option<Stalemate> {
+    let [own, theirs] = histories(inputs, own_id, other);
+    stalemate(&own, &theirs, Relation::of(inputs, own_id, other))
+}
+
+/// Returns the cluster of this member, and another one.
+fn histories(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> [History; 2] {
     let own = History {
         is_sole_voter: inputs.is_sole_voter && !mutant!("sole-voter-ignores-other-clusters"),
         seeks_other: true,
@@ -190,12 +239,12 @@ pub(super) fn yields_to(inputs: &Inputs, other: &Cluster<'_>) -> bool {
     if has_stopped_for_another_reason(inputs, other.id, own_id) {
         theirs.has_quorum = false;
     }
-    yields(&own, &theirs, Relation::of(inputs, own_id, other))
+    [own, theirs]
 }
 
 fn has_stopped_for_another_reason(inputs: &Inputs, other: u128, own_id: u128) -> bool {
-    if inputs.hold_of(other).is_some() {
-        return true;
+    if let Some(hold) = inputs.hold_of(other) {
+        return hold.other != own_id;
     }
     let mut nodes = inputs.profiles_of(other);
     nodes.all(|node| node.is_held && node.yields_to != Some(own_id))
@@ -209,7 +258,10 @@ impl Relation {
         // A common former cluster proves nothing under another name, because a copy may run as another deployment.
         let may_be_same_deployment = has_same_settings || !inputs.has_other_name(other.profile);
         let is_related = Lineage::of(own_id).is_related_to(Lineage::of(other.id));
+        let mut nodes = inputs.profiles_of(own_id).chain(inputs.profiles_of(other.id));
+        let can_follow_choice = nodes.all(|node| node.choice.may_join && node.record.is_none());
         Self {
+            can_choose: can_follow_choice && !inputs.rules.from_archive && !inputs.rules.members_only,
             has_same_seed: other.is_under_own_name,
             has_same_settings,
             has_same_family: is_related && may_be_same_deployment,

@@ -44,8 +44,9 @@ async fn says(site: &Site, n: usize, reason: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_cluster_with_no_more_writes_stops_within_seconds_and_keeps_its_data() {
+async fn a_second_cluster_with_fewer_writes_stops_within_seconds_and_keeps_its_data() {
     let mut site = Site::formed(Mode::Dns, 3).await;
+    site.cluster.put(0, "further", "v").await;
     let new = start_hidden(&mut site, 4).await;
     site.until("two clusters", NodeStatus::is_ready).await;
     site.cluster.put(new[0], "young", "v").await;

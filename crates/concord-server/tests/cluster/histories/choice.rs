@@ -73,8 +73,8 @@ impl Site {
         await_voters(self.node(ids[0]), 3).await;
     }
 
-    /// Starts the first cluster again with seeds that lead to the second, and waits until one has recorded its hold.
-    async fn meet(&mut self, stopped: [u64; 3]) {
+    /// Starts the first cluster again with seeds that lead to the second, and waits until these nodes have recorded a hold.
+    async fn meet(&mut self, stopped: &[u64]) {
         self.restart(FIRST, &ALL);
         let have_recorded = async || {
             stopped
@@ -90,7 +90,7 @@ impl Site {
         self.start_with(&ids, seeds, &[]);
     }
 
-    /// Returns two clusters that have met. The first has many keys, and has stopped. Also returns the revision of the second.
+    /// Returns two clusters that have met and stopped. The first has many keys. Also returns the higher revision of the second.
     async fn with_heartbeat_beside_import() -> (Self, u64) {
         let mut site = Self(Cluster::of(6));
         site.form_apart(FIRST).await;
@@ -103,7 +103,7 @@ impl Site {
         for _ in 0..8 {
             issued = revision_of_put(site.node(4), &["heartbeat", "kept"]).await;
         }
-        site.meet(FIRST).await;
+        site.meet(&ALL).await;
         (site, issued)
     }
 
@@ -122,7 +122,18 @@ impl Site {
 #[tokio::test]
 async fn the_steps_of_the_manual_keep_the_cluster_with_the_lower_revision() {
     let _alone = alone().await;
-    let (site, _) = Site::with_heartbeat_beside_import().await;
+    let (mut site, issued) = Site::with_heartbeat_beside_import().await;
+    // The younger cluster stays stopped after a restart, also while the older one is down.
+    FIRST.iter().for_each(|id| site.0.node(*id).kill());
+    site.restart(SECOND, &SECOND);
+    prints(site.node(5), &["get", "k0"], "until an operator chooses").await;
+    site.start_with(&FIRST, &ALL, &[]);
+    let both_answer = async || {
+        let shown = text(&run(site.node(5), &["cluster", "choose"]));
+        (shown.matches("3 of 3 answer").count() == 2 && shown.contains("500")).then_some(())
+    };
+    eventually("both clusters answer", both_answer).await;
+    assert!(!run(site.node(2), &["get", "k0"]).status.success());
     let (wanted, pids) = (cluster_id(site.node(1)).await, ALL.map(|id| site.node(id).pid()));
     for id in [2, 5] {
         let health = prints(site.node(id), &["health"], "3 of 3 answer").await;
@@ -150,11 +161,9 @@ async fn the_steps_of_the_manual_keep_the_cluster_with_the_lower_revision() {
     };
     let confirm =
         |cluster: &str, plan: &str| run_example(node, choose, &[("CLUSTER", cluster), ("PLAN", plan)]);
-    let outdated = plan();
-    let issued = revision_of_put(node, &["heartbeat", "kept"]).await;
-    assert!(text(&confirm(&"0".repeat(32), &outdated)).contains("is unknown"));
-    assert!(text(&confirm(&wanted, &outdated)).contains("the plan has changed"));
     let plan = plan();
+    assert!(text(&confirm(&"0".repeat(32), &plan)).contains("is unknown"));
+    assert!(text(&confirm(&wanted, "00000000")).contains("the plan has changed"));
     for _ in 0..2 {
         assert!(succeeded(confirm(&wanted, &plan)).unwrap().contains("done:"));
     }
@@ -224,7 +233,7 @@ async fn neither_expiry_nor_a_restart_nor_an_outage_of_the_other_cluster_ends_a_
     }
     let has_overtaken = async || revision(site.node(4)).await.filter(|now| *now > issued);
     eventually("expiry raises the revision", has_overtaken).await;
-    site.meet(SECOND).await;
+    site.meet(&SECOND).await;
 
     FIRST.iter().for_each(|id| site.0.node(*id).kill());
     site.restart(SECOND, &SECOND);
@@ -307,7 +316,7 @@ async fn an_abandoned_recovery_stops_for_the_cluster_in_use() {
 }
 
 #[tokio::test]
-async fn of_two_clusters_with_one_list_of_seeds_one_stops() {
+async fn two_clusters_with_one_list_of_seeds_wait_for_a_choice() {
     let _alone = alone().await;
     let mut cluster = Cluster::start(5).await;
     put(cluster.node(1), "saved").await;

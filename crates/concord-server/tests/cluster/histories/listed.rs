@@ -191,8 +191,8 @@ async fn a_node_that_was_given_up_has_no_vote_until_an_operator_promotes_it() {
 async fn a_temporary_node_ends_a_hold_for_a_cluster_that_is_gone() {
     let _alone = alone().await;
     let mut site = Site(Cluster::of(3));
-    site.form_listed(&[1], 1).await;
     site.form_listed(&[2], 5).await;
+    site.form_listed(&[1], 1).await;
     site.restart_listed(1, &[2]);
     site.await_holds(&[1]).await;
     site.0.node(2).kill();
@@ -213,7 +213,7 @@ async fn a_temporary_node_ends_a_hold_for_a_cluster_that_is_gone() {
 async fn a_choice_covers_a_silent_cluster_for_which_only_another_one_holds() {
     let _alone = alone().await;
     let mut site = Site(Cluster::of(3));
-    for (id, writes) in [(1, 1), (2, 4), (3, 8)] {
+    for (id, writes) in [(3, 8), (2, 4), (1, 1)] {
         site.form_listed(&[id], writes).await;
     }
     for id in [1, 2] {

@@ -29,17 +29,18 @@ fn lasts(own: &Profile, other: &Profile) -> Option<bool> {
 
 #[test]
 fn a_hold_is_recorded_when_its_cluster_has_stopped_and_the_other_continues() {
-    let (own, other) = (member(1, 1, 5), member(2, 2, 9));
+    // The lower id stands for the older cluster.
+    let (own, other) = (member(1, 2, 5), member(2, 1, 9));
     assert_eq!(lasts(&own, &other), Some(false), "it has served until now");
-    let stopped = held(own, 2);
+    let stopped = held(own, 1);
     assert_eq!(lasts(&stopped, &other), Some(true));
     assert_eq!(
-        lasts(&stopped, &held(other.clone(), 1)),
+        lasts(&stopped, &held(other.clone(), 2)),
         Some(false),
         "both have stopped"
     );
     assert_eq!(
-        lasts(&held(other.clone(), 1), &stopped),
+        lasts(&held(other.clone(), 2), &stopped),
         None,
         "the higher one continues"
     );
@@ -52,6 +53,45 @@ fn a_hold_is_recorded_when_its_cluster_has_stopped_and_the_other_continues() {
         Some(false),
         "its log may have later writes"
     );
+}
+
+#[test]
+fn an_older_cluster_without_the_higher_revision_and_a_younger_one_both_record_a_hold() {
+    for written in [5, 9] {
+        let (old, young) = (member(1, 1, written), member(2, 2, 9));
+        assert_eq!([lasts(&old, &young), lasts(&young, &old)], [Some(false); 2]);
+        let (old_held, young_held) = (held(old.clone(), 2), held(young.clone(), 1));
+        assert_eq!(
+            lasts(&old_held, &young),
+            Some(false),
+            "the younger one has yet to stop"
+        );
+        assert_eq!(
+            lasts(&young_held, &old),
+            Some(false),
+            "the older one has yet to stop"
+        );
+        assert_eq!(lasts(&old_held, &young_held), Some(false));
+        assert_eq!(lasts(&young_held, &old_held), Some(true));
+        let (old_recorded, young_recorded) = (recorded(old, 2), recorded(young, 1));
+        assert_eq!(lasts(&old_held, &young_recorded), Some(true));
+        assert_eq!(lasts(&old_recorded, &young_recorded), Some(true));
+        assert_eq!(lasts(&young_recorded, &old_recorded), Some(true));
+    }
+}
+
+#[test]
+fn a_cluster_that_has_continued_stays_in_use_beside_the_hold_of_the_other() {
+    let (old, young) = (member(1, 1, 5), member(2, 2, 9));
+    assert_eq!(lasts(&young, &recorded(old.clone(), 2)), None);
+    assert_eq!(lasts(&old, &recorded(young, 1)), None);
+}
+
+#[test]
+fn the_higher_revision_continues_where_no_choice_is_possible() {
+    let old = with(member(1, 1, 5), |node| node.choice.may_join = false);
+    let young = member(2, 2, 9);
+    assert_eq!((lasts(&old, &young), lasts(&young, &old)), (Some(false), None));
 }
 
 #[test]
@@ -88,7 +128,7 @@ fn inherited_writes_and_expiry_stop_no_cluster_with_writes_of_its_own() {
     let written = begun(member(2, 2, 901), 900, None);
     assert_eq!(
         (lasts(&used, &written), lasts(&written, &used)),
-        (Some(false), None)
+        (Some(false), Some(false))
     );
     let expired = with(member(2, 2, 4), |node| node.revision = 44);
     assert_eq!(

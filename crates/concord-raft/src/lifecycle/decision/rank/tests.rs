@@ -52,11 +52,17 @@ fn each_pair(all: &[History], check: impl Fn(&History, &History, Relation)) {
     for own in all {
         for other in all.iter().filter(|other| other.id != own.id) {
             let has_same_family = own.lineage().is_related_to(other.lineage());
-            for (has_same_seed, has_same_settings) in [(false, false), (false, true), (true, true)] {
+            for (has_same_seed, has_same_settings, can_choose) in [
+                (false, false, true),
+                (false, true, false),
+                (false, true, true),
+                (true, true, true),
+            ] {
                 let relation = Relation {
                     has_same_seed,
                     has_same_settings,
                     has_same_family,
+                    can_choose,
                 };
                 // A name in the seeds leads to all nodes.
                 if !has_same_seed || (own.seeks_other && other.seeks_other) {
@@ -68,12 +74,14 @@ fn each_pair(all: &[History], check: impl Fn(&History, &History, Relation)) {
 }
 
 #[test]
-fn at_most_one_history_yields_and_never_to_one_that_cannot_replace_it() {
+fn both_histories_yield_only_in_a_stalemate_and_never_to_one_that_cannot_replace_them() {
     let all = histories();
     each_pair(&all, |own, other, relation| {
         let (stops, other_stops) = (yields(own, other, relation), yields(other, own, relation));
         let case = || format!("{own:x?} {other:x?} {relation:?}");
-        assert!(!(stops && other_stops), "both yield: {}", case());
+        let parts = [stalemate(own, other, relation), stalemate(other, own, relation)];
+        assert_eq!(stops && other_stops, parts[0].is_some(), "{}", case());
+        assert_eq!(parts[0] == parts[1], parts[0].is_none(), "{}", case());
         if stops && own.has_writes && !other.replaces(own, relation) {
             assert!(other.has_writes && other.has_quorum, "less data wins: {}", case());
         }
@@ -91,13 +99,16 @@ fn at_most_one_history_yields_and_never_to_one_that_cannot_replace_it() {
 }
 
 #[test]
-fn of_two_plain_clusters_of_one_deployment_the_higher_revision_of_a_write_serves() {
+fn of_two_plain_clusters_only_an_older_one_with_the_higher_revision_serves() {
     let mut all = histories();
     all.retain(|one| one.has_quorum && one.has_own_writes && one.lineage().origin == Origin::Formed);
     each_pair(&all, |own, other, relation| {
-        if relation.has_same_settings && own.written != other.written {
-            assert_eq!(yields(own, other, relation), own.written < other.written);
-        }
+        let is_older = (own.lineage().formed_at, own.id) < (other.lineage().formed_at, other.id);
+        let serves = match relation.can_choose {
+            true => is_older && own.written > other.written,
+            false => (own.written, is_older) > (other.written, !is_older),
+        };
+        assert!(!relation.has_same_settings || yields(own, other, relation) != serves);
     });
 }
 
