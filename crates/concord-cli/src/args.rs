@@ -306,6 +306,10 @@ pub(crate) enum UnderCluster {
         /// refused if a silent node is known to have a newer log.
         #[arg(long, value_name = "NODE", requires = "yes")]
         survivor: Option<u64>,
+        /// Give up the writes that the archive or a read replica has, and that node lacks. Without it, such writes make the
+        /// recovery fail.
+        #[arg(long, requires = "yes")]
+        discard_newer: bool,
         #[command(flatten)]
         client: ClientArgs,
     },

@@ -435,9 +435,12 @@ async fn dispatch(s: &mut Session, mut command: Command, client: &ClientArgs) ->
         Command::CanI(args) => access::can_i(s, &args).await,
         Command::ExplainAccess(args) => access::explain(s, &args).await,
         Command::Cluster(UnderCluster::Keep { addresses, .. }) => change::keep(s, &addresses).await,
-        Command::Cluster(UnderCluster::Recover { yes, survivor, .. }) => {
-            crate::commands::cluster::recover::run(s, yes, survivor).await
-        }
+        Command::Cluster(UnderCluster::Recover {
+            yes,
+            survivor,
+            discard_newer,
+            ..
+        }) => crate::commands::cluster::recover::run(s, yes, survivor, discard_newer).await,
         Command::Cluster(UnderCluster::Choose { keep, plan, .. }) => {
             crate::commands::cluster::choose::run(s, keep, plan).await
         }

@@ -143,6 +143,13 @@ impl<'a> Facts<'a> {
         }
     }
 
+    /// Returns whether it may change keys, leases, indexes, subscriptions or rights. Nodes compact the history, set their
+    /// declared settings and note the use of tokens by themselves, and a holder repeats the renewal of its lease.
+    pub(crate) const fn is_client_write(&self) -> bool {
+        use CommandKind::{Compact, Configure, LeaseKeepAlive};
+        !matches!(self.kind, Compact | Configure | LeaseKeepAlive) && !matches!(self.space, Space::LogsIn)
+    }
+
     const fn about(mut self, subject: Subject<'a>) -> Self {
         self.subject = Some(subject);
         self

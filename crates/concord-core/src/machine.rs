@@ -135,6 +135,13 @@ pub trait Machine: Send + 'static {
         0
     }
 
+    /// Returns whether the loss of a request may lose data of a client. Nodes also make requests by themselves.
+    #[doc(hidden)]
+    fn is_client_write(request: &Bytes) -> bool {
+        let _ = request;
+        true
+    }
+
     /// Begins to count the memory that a view keeps while the machine moves on. The result must not keep the view. With
     /// `None`, a node does not bound that memory.
     #[doc(hidden)]

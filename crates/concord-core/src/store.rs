@@ -490,6 +490,11 @@ impl Machine for Store {
         view.definitions()
     }
 
+    /// The requests of nodes about versions, members and disks are no commands.
+    fn is_client_write(request: &Bytes) -> bool {
+        Request::decode(request).is_ok_and(|request| request.command.facts().is_client_write())
+    }
+
     fn count_old_view(view: &ReadView) -> Option<crate::machine::CountOldView<ReadView>> {
         Some(crate::view::OldViewCounter::of(view).boxed())
     }

@@ -52,7 +52,7 @@ pub struct ClusterRecovery {
     pub missing_voters: Vec<(NodeId, String)>,
     /// The number of log entries that are known to be committed, and that the survivor lacks. They are lost.
     pub lost_entries: u64,
-    /// What to know before the recovery: a silent node with a newer log, and other clusters that answer.
+    /// What to know before the recovery: writes that the survivor lacks, an archive that cannot be read, and other clusters that answer.
     pub warnings: Vec<String>,
 }
 

@@ -229,7 +229,7 @@ calls! { local:
         = later!(local.set_voters(count.map(|count| u8::try_from(count).unwrap_or(u8::MAX))));
     79 Change recover_cluster_from(is_confirmed: bool, survivor: Option<NodeId>) -> ClusterRecovery
         = later!(async {
-            let plan = local.recover_cluster_from(is_confirmed, survivor).await?;
+            let plan = local.recover_cluster_from(is_confirmed, survivor, false).await?;
             Ok(ClusterRecovery::of(plan, is_confirmed))
         });
 
@@ -277,4 +277,9 @@ calls! { local:
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));
+    141 Change recover_discarding_newer(survivor: Option<NodeId>) -> ClusterRecovery
+        = later!(async {
+            let plan = local.recover_cluster_from(true, survivor, true).await?;
+            Ok(ClusterRecovery::of(plan, true))
+        });
 }

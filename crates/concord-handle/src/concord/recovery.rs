@@ -30,12 +30,14 @@ impl Concord {
     /// # Errors
     ///
     /// `invalid_request` while a quorum answers, if no node has data, during another recovery, and as
-    /// [`RecoverCluster::survivor`] says; `forbidden`. Nothing has changed then. `outcome_unknown` if the recovery has begun, but the node is not ready within a minute.
+    /// [`RecoverCluster::survivor`] and [`RecoverCluster::discard_newer`] say; `forbidden`. Nothing has changed then.
+    /// `outcome_unknown` if the recovery has begun, but the node is not ready within a minute.
     pub const fn recover_cluster(&self) -> RecoverCluster<'_> {
         RecoverCluster {
             concord: self,
             is_confirmed: false,
             survivor: None,
+            discards_newer: false,
         }
     }
 
@@ -99,6 +101,7 @@ pub struct RecoverCluster<'a> {
     concord: &'a Concord,
     is_confirmed: bool,
     survivor: Option<NodeId>,
+    discards_newer: bool,
 }
 
 impl RecoverCluster<'_> {
@@ -115,6 +118,14 @@ impl RecoverCluster<'_> {
         self.survivor = Some(survivor);
         self
     }
+
+    /// Gives up the client writes that the archive or a read replica has, and the survivor lacks.
+    ///
+    /// Without this, such writes make the recovery fail. A warning of the plan says how to keep them.
+    pub const fn discard_newer(mut self) -> Self {
+        self.discards_newer = true;
+        self
+    }
 }
 
 impl<'a> IntoFuture for RecoverCluster<'a> {
@@ -122,6 +133,9 @@ impl<'a> IntoFuture for RecoverCluster<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
+        if self.is_confirmed && self.discards_newer {
+            return call::recover_discarding_newer(self.concord, self.survivor);
+        }
         call::recover_cluster_from(self.concord, self.is_confirmed, self.survivor)
     }
 }

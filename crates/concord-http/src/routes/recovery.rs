@@ -23,6 +23,10 @@ pub(crate) struct RecoverBody {
     /// The survivor of the plan that was shown. The recovery is refused if another node has the newest log by then. Without
     /// it, the recovery is refused if a silent node is known to have a newer log.
     survivor: Option<u64>,
+    /// Gives up the client writes that the archive or a read replica has, and the survivor lacks. Without it, such writes make
+    /// the recovery fail.
+    #[serde(default)]
+    discard_newer: bool,
 }
 
 /// How the cluster is recovered, and what that may lose.
@@ -38,7 +42,7 @@ pub(crate) struct RecoveryAnswer {
     missing_voters: Vec<MissingVoter>,
     /// The number of log entries that are known to be committed, and that no node has. They are lost.
     lost_entries: u64,
-    /// What to know before the recovery: a silent node with a newer log, and other clusters that answer.
+    /// What to know before the recovery: writes that the survivor lacks, an archive that cannot be read, and other clusters that answer.
     warnings: Vec<String>,
 }
 
@@ -114,6 +118,9 @@ pub(crate) async fn recover_cluster(
     let mut recovery = app.concord.recover_cluster();
     if let Some(survivor) = body.survivor {
         recovery = recovery.survivor(NodeId::new(survivor));
+    }
+    if body.discard_newer {
+        recovery = recovery.discard_newer();
     }
     let recovery = if body.confirm {
         recovery.confirm()

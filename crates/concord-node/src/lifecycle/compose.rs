@@ -182,6 +182,9 @@ async fn start_service(
     if has_location && config.allow_new_cluster.is_none() {
         node.form_no_cluster_beside(backups.repository.clone());
     }
+    if config.has_archive() {
+        node.archive_in(backups.repository.clone());
+    }
     start_rules::prepare(config, &node, running.gossip.as_ref());
     let limits = service_config(config, around);
     let budget = budget_of(&node, &limits);

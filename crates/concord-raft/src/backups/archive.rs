@@ -24,6 +24,7 @@ mod proof;
 mod read_ahead;
 mod replay;
 mod retention;
+mod search;
 
 use std::io;
 use std::path::PathBuf;
@@ -40,6 +41,7 @@ pub use self::name::{Base, Mark, Part, SeriesId};
 pub use self::part::PART_BYTES;
 pub use self::proof::Verified;
 pub use self::replay::{Point, Replay};
+pub(crate) use self::search::Logged;
 #[doc(hidden)]
 pub use self::{chain::Link, lineage::OwnLog, proof::LiveState, proof::Witness, retention::Usage};
 use crate::backups::backup::{self, BackupFile, BackupHeader, BackupName, BackupRepository, BackupTarget};

@@ -12,12 +12,13 @@
 //!   Snapshot                                               begin, chunks, end ⇄ answer
 //!   Forward   describe, promise, join, invite, membership,         proposals (`proposer`)
 //!             versions, term of an entry, return, survey, inquiry,
-//!             notice, recovery, and those of `proposer` and `read`
+//!             notice, recovery, newer writes, and those of `proposer` and `read`
 //! ```
 
 pub(crate) mod admin;
 pub(crate) mod choice;
 pub(crate) mod inventory;
+pub(crate) mod newer_writes;
 pub(crate) mod profile;
 pub(crate) mod raft;
 pub(crate) mod recovery;
@@ -74,6 +75,8 @@ pub(crate) enum Kind {
     Notice,
     /// [`recovery::RecoveryRequest`].
     Recovery,
+    /// [`newer_writes::SurvivorLog`].
+    NewerWrites,
     /// [`Inquiry`](crate::consensus::inquiry::Inquiry).
     Inquiry,
     /// A message of `proposer` or `read`, which define their own encoding.
@@ -108,6 +111,7 @@ impl Kind {
             Self::Notice => 27,
             Self::Recovery => 28,
             Self::Inquiry => 30,
+            Self::NewerWrites => 31,
             Self::Client(byte) => byte,
         }
     }
@@ -134,6 +138,7 @@ impl Kind {
             27 => Self::Notice,
             28 => Self::Recovery,
             30 => Self::Inquiry,
+            31 => Self::NewerWrites,
             Self::CLIENT_FIRST..=Self::CLIENT_LAST => Self::Client(byte),
             _ => return None,
         })

@@ -17,6 +17,7 @@ pub(crate) mod epoch;
 mod findings;
 mod last_write;
 pub(crate) mod markers;
+mod newer_writes;
 pub(crate) mod promise;
 mod restart;
 mod steps;
@@ -32,6 +33,7 @@ use concord_core::machine::Machine;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
+use crate::backups::backup::BackupRepository;
 use crate::blocking::Blocking;
 use crate::config::{NodeConfig, StartMode, StartRules, Timing};
 use crate::consensus::engine::Engine;
@@ -51,6 +53,7 @@ use crate::ports::{Clock, Entropy, Lane, PeerAddress, PeerIdentity, Transport};
 use crate::storage::identity::{self, DataDirectory, Identity, Stored};
 use crate::storage_error::StorageError;
 use crate::types::Peer;
+pub(super) use newer_writes::SEARCH_TIMEOUT;
 use promise::PromiseBook;
 pub(super) use steps::rejoin_state;
 pub(crate) use survey::{Scope, ask_profile};
@@ -82,6 +85,8 @@ pub(crate) struct Formation<M: Machine> {
     pub(super) started: Instant,
     pub(crate) epochs: Epochs<M>,
     pub(crate) backup_check: backups::BackupCheck,
+    /// The location of the continuous archive, if this node writes one.
+    pub(crate) archive: OnceLock<BackupRepository>,
     has_writes: OnceLock<Check<M>>,
     pub(crate) requires_tokens: OnceLock<Check<M>>,
     memory: Mutex<findings::Memory>,
@@ -178,6 +183,7 @@ impl<M: Machine> Formation<M> {
             timing: config.timing,
             started: Instant::now(),
             backup_check: backups::BackupCheck::default(),
+            archive: OnceLock::new(),
             has_writes: OnceLock::new(),
             requires_tokens: OnceLock::new(),
             memory: Mutex::new(findings::Memory::with_callers(callers)),
@@ -594,11 +600,21 @@ pub(super) async fn ask<T: Body>(
     node_id: Option<NodeId>,
     request: Bytes,
 ) -> Result<T, Setback> {
+    ask_within(transport, address, node_id, request, CALL_TIMEOUT).await
+}
+
+pub(super) async fn ask_within<T: Body>(
+    transport: &dyn Transport,
+    address: &str,
+    node_id: Option<NodeId>,
+    request: Bytes,
+    limit: Duration,
+) -> Result<T, Setback> {
     let peer = PeerAddress {
         node_id,
         address: address.to_owned(),
     };
-    let answer = transport.call(&peer, Lane::Forward, request, CALL_TIMEOUT).await;
+    let answer = transport.call(&peer, Lane::Forward, request, limit).await;
     // A peer that refuses the connection is asked again as well. Its secret or its view of this node may be corrected
     // meanwhile, and the reason is shown.
     let answer = answer.map_err(|error| Setback::Wait(error.to_string()))?;

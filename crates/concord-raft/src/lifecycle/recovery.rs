@@ -1,13 +1,15 @@
 //! Replaces a cluster that has lost its quorum, while its remaining nodes run (ADR 90).
 //!
 //! ```text
-//!   any node:      survey ─▶ plan ─▶ freeze each node, in the order of their ids ─▶ tell the one with the newest log
+//!   any node:      survey ─▶ look for newer data ─▶ plan ─▶ freeze each node, in the order of their ids ─▶ tell the one with the newest log
 //!   that node:     stops ─▶ its shutdown writes the new cluster, as a recovery of a stopped node does ─▶ starts
 //!   the others:    find the new cluster in their surveys ─▶ set their files aside ─▶ join
 //! ```
 //!
 //! A frozen node appends no entry and gives no vote. So no write that needed one of these nodes is acknowledged after the
 //! logs were compared. It also refuses every other recovery, so of two that reach a common node only one takes effect.
+
+mod newer_data;
 
 use std::collections::BTreeSet;
 
@@ -16,6 +18,7 @@ use concord_core::machine::Machine;
 use futures::future::join_all;
 use tokio::time::Instant;
 
+use self::newer_data::NewerData;
 use crate::consensus::message::admin::Describe;
 use crate::consensus::message::profile::Profile;
 use crate::consensus::message::recovery::{RecoveryRequest, RecoveryStep};
@@ -46,11 +49,13 @@ pub struct RecoveryPlan {
     /// Whether the state of the survivor lets only clients with a token in: see
     /// [`Node::require_tokens_by`](crate::Node::require_tokens_by).
     pub requires_tokens: bool,
-    /// What an operator should know before the recovery: a silent node with a newer log, and other clusters that answer.
+    /// What an operator should know before the recovery: writes that the survivor lacks, and other clusters that answer.
     pub warnings: Vec<String>,
     participants: Participants,
     /// The survivor that the operator has named.
     confirmed: Option<NodeId>,
+    /// The writes that keep the recovery from taking place.
+    newer: Option<NewerData>,
 }
 
 /// A node that takes part in a recovery.
@@ -105,6 +110,7 @@ impl RecoveryPlan {
             warnings: Vec::from_iter(participants.newer_log()),
             participants,
             confirmed: None,
+            newer: None,
         })
     }
 
@@ -113,6 +119,16 @@ impl RecoveryPlan {
     #[must_use]
     pub const fn with_survivor(mut self, survivor: NodeId) -> Self {
         self.confirmed = Some(survivor);
+        self
+    }
+
+    /// Lets the recovery take place although the archive or a read replica has client writes that the survivor lacks.
+    #[must_use]
+    pub fn discarding_newer(mut self) -> Self {
+        if let Some(newer) = self.newer.take() {
+            self.warnings.retain(|warning| *warning != newer.refusal());
+            self.warnings.push(newer.loss());
+        }
         self
     }
 
@@ -183,6 +199,11 @@ pub(crate) async fn plan<M: Machine>(
         format!("another cluster answers, and {state}: {other}. The recovered cluster may stop it, and lacks its writes. To keep only one, use `concord cluster choose`")
     });
     plan.warnings.extend(others.collect::<Vec<_>>());
+    let survivor = plan.participants.survivor().map_err(refused)?;
+    let (newer, unchecked) = newer_data::find(formation, &plan.participants, survivor).await;
+    plan.warnings.extend(unchecked);
+    plan.warnings.extend(newer.as_ref().map(NewerData::refusal));
+    plan.newer = newer;
     Ok(plan)
 }
 
@@ -191,6 +212,9 @@ pub(crate) async fn carry_out<M: Machine>(
     formation: &Formation<M>,
     plan: RecoveryPlan,
 ) -> Result<RecoveryPlan, MembershipError> {
+    if let Some(newer) = &plan.newer {
+        return Err(refused(format!("{}. Nothing was changed", newer.refusal())));
+    }
     plan.check(plan.confirmed)?;
     let attempt = Attempt {
         formation,

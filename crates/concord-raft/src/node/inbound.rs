@@ -253,6 +253,10 @@ impl<M: Machine> Server<M> {
                 Ok(answer(Ok(self.stated())))
             }
             (Lane::Forward, Kind::Recovery) => Ok(answer(self.take_part(&peer, read(request)?).await)),
+            (Lane::Forward, Kind::NewerWrites) => {
+                self.check_not_barred(&peer)?;
+                Ok(answer(self.formation.find_newer_writes(read(request)?).await))
+            }
             (Lane::Forward, Kind::Notice) => {
                 self.check_member(&peer).await?;
                 self.take_notice(read(request)?);
@@ -320,6 +324,7 @@ impl<M: Machine> Server<M> {
             | Kind::Survey
             | Kind::Notice
             | Kind::Recovery
+            | Kind::NewerWrites
             | Kind::Client(_) => Err(Refusal::for_good(
                 "the control lane does not accept messages of this kind",
             )),

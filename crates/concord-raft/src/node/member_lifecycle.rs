@@ -57,6 +57,12 @@ impl<M: Machine> Node<M> {
         self.inner.formation.backup_check.backups.get_or_init(|| backups);
     }
 
+    /// Names the location of the continuous archive, whose writes a recovery must not lose. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn archive_in(&self, backups: BackupRepository) {
+        self.inner.formation.archive.get_or_init(|| backups);
+    }
+
     /// Sets the check for [`RecoveryPlan::requires_tokens`]. Only the first call has an effect.
     pub fn require_tokens_by(&self, requires_tokens: fn(&M::View) -> bool) {
         self.inner

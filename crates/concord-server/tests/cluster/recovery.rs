@@ -1,9 +1,13 @@
 //! `concord cluster recover` with real processes.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Output;
 
+use concord_remote::http::Request;
+
 use crate::cluster::alone;
-use crate::process::{Cluster, Node, eventually, ready, run, succeeded};
+use crate::process::{Cluster, Node, eventually, ready, run, status, succeeded};
 
 const ROOT: &str = "sk_concord_AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8";
 
@@ -76,4 +80,136 @@ async fn an_administrator_recovers_the_cluster_and_the_old_voters_stop_serving()
         assert!(!old.data_dir().join("damaged").exists());
     }
     succeeded(as_root(cluster.node(3), &["put", "k", "new"])).unwrap();
+}
+
+/// Repeats `cluster recover` until it shows a plan.
+async fn plan_of(node: &Node) -> String {
+    let plan =
+        async || Some(text(&run(node, &["cluster", "recover"]))).filter(|plan| plan.contains("add --yes"));
+    eventually("a plan", plan).await
+}
+
+async fn put(node: &Node, key: &str) {
+    eventually(key, async || succeeded(run(node, &["put", key, "kept"])).ok()).await;
+}
+
+/// Returns three voters with one archive, of which the third is stopped, and the folder of the backups.
+async fn with_archive() -> (Cluster, PathBuf) {
+    let mut cluster = Cluster::of(3);
+    let folder = cluster.node(1).root.join("backups");
+    for node in &cluster.nodes {
+        node.settings(&format!("[backup]\ndir = {folder:?}\ncontinuous = true\n"));
+    }
+    cluster.start_all();
+    cluster.ready().await;
+    put(cluster.node(3), "first").await;
+    await_archive(cluster.node(3)).await;
+    cluster.node(3).kill();
+    (cluster, folder)
+}
+
+/// Waits until the archive has the revision of a node.
+async fn await_archive(node: &Node) {
+    let has_it = async || {
+        let revision = status(&node.client()).await.ok()?["revision"].to_string();
+        let request = Request::get("/api/v1/archived").query("revision", Some(revision));
+        node.client().send(&request).await.ok()
+    };
+    eventually("the archive", has_it).await;
+}
+
+/// Leaves only the third node, which has been away.
+fn lose_the_others(cluster: &mut Cluster) {
+    cluster.node(1).kill();
+    cluster.node(2).kill();
+    cluster.node(3).start();
+}
+
+#[tokio::test]
+async fn a_recovery_gives_up_writes_of_the_archive_only_with_its_own_option() {
+    let _alone = alone().await;
+    let (mut cluster, _) = with_archive().await;
+    put(cluster.node(1), "confirmed").await;
+    await_archive(cluster.node(1)).await;
+    lose_the_others(&mut cluster);
+    let node = &*cluster.node(3);
+    let plan = plan_of(node).await;
+    assert!(plan.contains("has writes that node 3 lacks"), "{plan}");
+    assert!(plan.trim_end().ends_with("add --yes --survivor 3"), "{plan}");
+    let refusal = text(&run(node, &["cluster", "recover", "--yes", "--survivor", "3"]));
+    assert!(refusal.contains("Nothing was changed"), "{refusal}");
+
+    // The command in the refusal keeps the write.
+    let restored = node.root.join("restored");
+    let command = refusal
+        .split('`')
+        .nth(1)
+        .unwrap()
+        .replace("DIR", restored.to_str().unwrap());
+    let words: Vec<&str> = command.split(' ').skip(1).collect();
+    succeeded(run(node, &words)).unwrap();
+    let db = concord_kv::Concord::open(concord_kv::Config::at(restored))
+        .await
+        .unwrap();
+    assert!(db.exists("confirmed").await.unwrap().data);
+    db.shutdown().await.unwrap();
+
+    let done = succeeded(run(node, &["cluster", "recover", "--yes", "--discard-newer"])).unwrap();
+    assert!(
+        done.contains("The recovered cluster does not have them"),
+        "{done}"
+    );
+    succeeded(run(node, &["get", "first"])).unwrap();
+    assert!(!run(node, &["get", "confirmed"]).status.success());
+}
+
+#[tokio::test]
+async fn neither_entries_of_nodes_nor_a_missing_archive_prevent_a_recovery() {
+    let _alone = alone().await;
+    let (mut cluster, folder) = with_archive().await;
+    let files = || {
+        std::fs::read_dir(&folder)
+            .unwrap()
+            .flat_map(|entry| std::fs::read_dir(entry.unwrap().path()))
+    };
+    let parts = || BTreeSet::from_iter(files().flatten().map(|entry| entry.unwrap().file_name()));
+    let before = parts();
+    let compact = async || succeeded(run(cluster.node(1), &["compact", "2"])).ok();
+    eventually("a compaction", compact).await;
+    eventually("a further part", async || (parts() != before).then_some(())).await;
+    lose_the_others(&mut cluster);
+    let node = &*cluster.node(3);
+    let plan = plan_of(node).await;
+    assert!(!plan.contains("warning"), "{plan}");
+
+    std::fs::rename(&folder, folder.with_extension("away")).unwrap();
+    let done = succeeded(run(node, &["cluster", "recover", "--yes"])).unwrap();
+    assert!(
+        done.contains("warning: cannot compare with the archive"),
+        "{done}"
+    );
+}
+
+#[tokio::test]
+async fn a_recovery_names_a_read_replica_with_newer_writes() {
+    let _alone = alone().await;
+    let mut cluster = Cluster::start(3).await;
+    let replica = cluster.add_joining(4);
+    replica.settings("[peers]\nreplica = true\n");
+    replica.start();
+    ready(replica).await;
+    // Node 3 must know the replica, and its address.
+    put(cluster.node(3), "first").await;
+    cluster.node(3).kill();
+    put(cluster.node(4), "late").await;
+    lose_the_others(&mut cluster);
+    plan_of(cluster.node(3)).await;
+    let refusal = text(&run(
+        cluster.node(3),
+        &["cluster", "recover", "--yes", "--survivor", "3"],
+    ));
+    assert!(
+        refusal.contains("the read replica 4") && refusal.contains("`concord recover --data-dir"),
+        "{refusal}"
+    );
 }

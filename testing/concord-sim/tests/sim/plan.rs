@@ -233,6 +233,8 @@ pub(crate) enum Diskless {
     OffAndOn,
     WrongKey,
     RacyBucket,
+    /// It has a test of its own, and is not among [`Outage::ALL`].
+    StaleSurvivor,
 }
 
 impl Outage {
@@ -285,6 +287,7 @@ impl Outage {
             Self::Diskless(Diskless::OffAndOn) => "without disks: the setting off and on",
             Self::Diskless(Diskless::WrongKey) => "without disks: a wrong key",
             Self::Diskless(Diskless::RacyBucket) => "without disks: a race in the bucket",
+            Self::Diskless(Diskless::StaleSurvivor) => "without disks: a recovery from a stale survivor",
         }
     }
 }

@@ -291,6 +291,16 @@ fn clients_of_the_http_routes_contend_under_faults() {
     }
 }
 
+/// I28: a recovery loses no write that the archive has confirmed.
+#[test]
+fn a_recovery_from_a_stale_survivor_loses_no_confirmed_write() {
+    let plans = (0..).map(Plan::from_seed).filter(|plan| plan.outage.is_some());
+    for mut plan in plans.take(3) {
+        plan.outage = Some(Outage::Diskless(crate::plan::Diskless::StaleSurvivor));
+        scenario::run(plan).unwrap_or_else(|violation| panic!("{violation}"));
+    }
+}
+
 /// I14, I26: the first seed of each outage.
 #[test]
 fn the_instances_survive_each_outage() {

@@ -41,8 +41,12 @@ pub(crate) async fn run(
     session: &mut Session,
     is_confirmed: bool,
     survivor: Option<u64>,
+    discards_newer: bool,
 ) -> Result<(), CliError> {
-    let body = json!({ "confirm": is_confirmed, "survivor": survivor });
+    let body = match discards_newer {
+        true => json!({ "confirm": is_confirmed, "survivor": survivor, "discard_newer": true }),
+        false => json!({ "confirm": is_confirmed, "survivor": survivor }),
+    };
     let request = Request::post("/api/v1/cluster/recover").json(&body);
     let request = if is_confirmed { request } else { request.harmless() };
     // The node waits for silent members, and then for the recovered cluster.
@@ -77,9 +81,7 @@ fn print(out: &mut Out, recovery: &Recovery) -> Result<(), CliError> {
     for voter in &recovery.missing_voters {
         out.line(format!("missing: voter {} at {}", voter.node_id, voter.address))?;
     }
-    out.line(format!(
-        "kept: all entries of node {survivor}, which has the newest log"
-    ))?;
+    out.line(format!("kept: all entries of node {survivor}"))?;
     if recovery.lost_entries > 0 {
         let entries = counted(recovery.lost_entries, "committed entry");
         out.line(format!("lost: {entries}, which node {survivor} lacks"))?;

@@ -15,18 +15,22 @@ use crate::requests::authorizer::Caller;
 
 impl LocalNode {
     /// Returns how a cluster without a quorum is recovered. If `is_confirmed`, recovers it, and waits until this node is ready.
-    /// With a `survivor`, it recovers only from the log of that node.
+    /// With a `survivor`, it recovers only from the log of that node. With `discards_newer`, it gives up the writes of the
+    /// archive and of read replicas that the survivor lacks.
     #[doc(hidden)]
     pub async fn recover_cluster_from(
         &self,
         is_confirmed: bool,
         survivor: Option<NodeId>,
+        discards_newer: bool,
     ) -> Result<RecoveryPlan, Error> {
         let deadline = Instant::now() + limits::CHANGE_TIMEOUT;
         let change = if is_confirmed { "recover" } else { "plan_recovery" };
+        let mut facts = vec![("change", change.to_owned().into())];
+        facts.extend(discards_newer.then(|| ("discard_newer", 1_u64.into())));
         let request = AdminRequest {
             action: AdminAction::ChangeMembers,
-            facts: vec![("change", change.to_owned().into())],
+            facts,
         };
         let recover = async |node: Node<Store>| {
             let plan = engine::plan_recovery(node.clone()).await?;
@@ -34,7 +38,10 @@ impl LocalNode {
             if !is_confirmed {
                 return Ok(plan);
             }
-            let plan = survivor.into_iter().fold(plan, RecoveryPlan::with_survivor);
+            let mut plan = survivor.into_iter().fold(plan, RecoveryPlan::with_survivor);
+            if discards_newer {
+                plan = plan.discarding_newer();
+            }
             let plan = engine::recover(node, plan).await?;
             let is_recovered = |node: &Node<Store>| node.cluster_id().is_some_and(|id| plan.leads_to(id));
             let begun = format!("node {} has begun the recovery", plan.survivor);

@@ -3,6 +3,7 @@
 //! Each instance writes new keys and reads. At the end of each day, no epoch may have served after a later one has begun,
 //! and no revision may have been issued twice.
 
+mod recovery;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -93,7 +94,8 @@ impl World {
                 | Diskless::CrashOfAll
                 | Diskless::OffAndOn
                 | Diskless::WrongKey
-                | Diskless::RacyBucket => None,
+                | Diskless::RacyBucket
+                | Diskless::StaleSurvivor => None,
                 Diskless::IsolatedOwner => Some(LONG_TAKEOVER_AFTER),
                 Diskless::PausedOwner | Diskless::Survivors => Some(TAKEOVER_AFTER),
             },
@@ -110,6 +112,7 @@ impl World {
             Diskless::OffAndOn => site.turn_off_and_on(),
             Diskless::WrongKey => site.deploy_a_wrong_key(),
             Diskless::RacyBucket => site.race_for_a_claim(),
+            Diskless::StaleSurvivor => site.recover_from_a_stale_survivor(),
         };
         site.check_history().and(outcome)
     }
@@ -339,6 +342,15 @@ impl Site<'_> {
         }
     }
 
+    /// Does what `concord backup continue --yes` does.
+    fn continue_from_the_archive(&mut self) -> Result<(), String> {
+        let disk = Arc::new(self.bucket.disk.clone());
+        let found = Continuation::of(&BackupRepository::directory(Path::new(DIRECTORY), disk));
+        let entropy = SimEntropy::new(self.world.random.fork());
+        let confirmed = found.and_then(|found| found.confirm(&*entropy));
+        confirmed.map_err(|error| error.to_string())
+    }
+
     /// Without a takeover, a cluster outlives its bucket, and a new instance waits for an operator.
     fn crash_all(&mut self) -> Result<(), String> {
         self.start(0..3);
@@ -369,11 +381,7 @@ impl Site<'_> {
         self.world.run_for(Duration::from_millis(100))?;
         self.bucket.cut_off([]);
         self.check_waits(4, 12 * SECOND)?;
-        let found = Continuation::of(&BackupRepository::directory(Path::new(DIRECTORY), Arc::new(disk)));
-        let entropy = SimEntropy::new(self.world.random.fork());
-        found
-            .and_then(|found| found.confirm(&*entropy))
-            .map_err(|error| error.to_string())?;
+        self.continue_from_the_archive()?;
         self.settle(&[4])?;
         self.check_has(4, &archived)?;
         self.stop_all()?;

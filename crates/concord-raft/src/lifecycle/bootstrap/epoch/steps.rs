@@ -75,13 +75,7 @@ pub(super) fn list_archive(
         let catalog = archive.catalog()?;
         let found = match record.end {
             Some(end) => Some(catalog.of_history(end.history)).filter(|catalog| catalog.newest().is_some()),
-            None => {
-                let catalogs = archive
-                    .histories(&catalog)?
-                    .into_iter()
-                    .map(|(_, catalog)| catalog);
-                catalogs.max_by_key(|catalog| catalog.newest().map(|end| (end.at, end.index)))
-            }
+            None => archive.newest_history(&catalog)?,
         };
         if let Some(catalog) = found {
             return Ok(Some((archive, catalog)));
