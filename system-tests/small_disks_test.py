@@ -43,6 +43,7 @@ def cases() -> dict[str, Callable[[Site], str]]:
         "space-returns": space.space_returns,
         "snapshots-under-load": space.snapshots_under_load,
         "data-does-not-fit": space.data_does_not_fit,
+        "own-files": space.own_files_leave_room,
     }
 
 

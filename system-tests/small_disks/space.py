@@ -121,3 +121,37 @@ def data_does_not_fit(site: Site) -> str:
     for node in nodes:
         site.check_values(node)
     return f"{count * 200_000 / MIB:.0f} MiB of data fit"
+
+
+def own_files_leave_room(site: Site) -> str:
+    """With the audit log, scheduled backups and the archive, no put fails in ten times the size of the disk."""
+    disk_bytes, value_bytes, clients = 40 * MIB, 20_000, 4
+    (node,) = site.form(
+        (disk_bytes // MIB,),
+        CONCORD_PROFILE="prod",
+        CONCORD_AUTH_MODE="off",
+        CONCORD_BACKUP_INTERVAL="1s",
+        CONCORD_BACKUP_CONTINUOUS="true",
+    )
+    writes = 10 * disk_bytes // value_bytes // clients + 1
+
+    def overwrite(client: int) -> None:
+        for number in range(writes):
+            # With such keys, the audit lines alone are larger than the disk allows.
+            site.write(node, f"{'k' * 900}:{client}:{number % 10}", value_bytes)
+
+    with ThreadPoolExecutor(clients) as pool:
+        list(pool.map(overwrite, range(clients)))
+    site.check_values(node)
+    audit = list((node.mount / "data/audit").glob("audit-*.jsonl"))
+    audit_bytes = sum(path.stat().st_size for path in audit)
+    assert all(path.name != "audit-0000000001.jsonl" for path in audit), "the audit log has not reached its limit"
+    assert audit_bytes <= disk_bytes // 4, audit_bytes
+
+    def reports_skipped_backups() -> bool:
+        command = [site.program, "--endpoints", node.address, "health"]
+        health = subprocess.run(command, capture_output=True, check=False)
+        return health.returncode != 0 and b"skips its scheduled backups" in health.stdout
+
+    wait("health reports the skipped backups", reports_skipped_backups)
+    return f"none of {writes * clients} writes was refused, with {audit_bytes / MIB:.1f} MiB of audit log"

@@ -66,7 +66,13 @@ pub struct AuditConfig {
     /// The number of days for which files are kept. 0: without limit.
     pub retention_days: u64,
     /// The maximum size of all files together. 0: without limit. The oldest files are removed first.
+    ///
+    /// On the disk of the data, the default of 10 GiB shrinks to a quarter of that disk, unless
+    /// [`AuditConfig::on_failure`] blocks requests. Any other value applies as it is.
     pub retention_bytes: u64,
+    /// A size that settings have stated, and below which the default of `retention_bytes` does not shrink.
+    #[doc(hidden)]
+    pub retention_bytes_min: u64,
     /// The maximum number of lines that wait to be written. Further lines are lost and counted.
     pub queue_lines: usize,
 }
@@ -86,8 +92,32 @@ impl AuditConfig {
             rotate_bytes: limits::AUDIT_ROTATE_BYTES,
             retention_days: limits::AUDIT_RETENTION_DAYS,
             retention_bytes: limits::AUDIT_RETENTION_BYTES,
+            retention_bytes_min: 0,
             queue_lines: limits::AUDIT_QUEUE_LINES,
         }
+    }
+
+    /// Lowers the default sizes, so that the log takes at most a quarter of the disk that it shares with the store.
+    #[doc(hidden)]
+    pub fn fit_to_disk(&mut self, disk_bytes: u64) {
+        // Whoever blocks requests for the sake of the log values its lines above the service.
+        if self.on_failure == AuditFailure::Block || self.retention_bytes != limits::AUDIT_RETENTION_BYTES {
+            return;
+        }
+        let total_bytes = (disk_bytes / 4).max(self.retention_bytes_min);
+        if self.retention_bytes_min >= self.retention_bytes
+            || total_bytes >= self.retention_bytes + self.rotate_bytes
+        {
+            return;
+        }
+        let file_bytes = (total_bytes / limits::AUDIT_FILES_MIN).max(*limits::AUDIT_ROTATE_RANGE.start());
+        self.rotate_bytes = self.rotate_bytes.min(file_bytes);
+        // Old files are removed when a new one begins, so the log exceeds its limit by up to one file.
+        let kept_bytes = total_bytes.saturating_sub(self.rotate_bytes);
+        self.retention_bytes = kept_bytes
+            .max(self.rotate_bytes)
+            .max(self.retention_bytes_min)
+            .min(self.retention_bytes);
     }
 
     /// Returns the id by which the files of a log name this secret.
@@ -100,5 +130,43 @@ impl AuditConfig {
 impl Default for AuditConfig {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const GIB: u64 = 1 << 30;
+
+    /// Returns the limit of all files, and that of one.
+    fn sizes(disk_bytes: u64, change: impl FnOnce(&mut AuditConfig)) -> (u64, u64) {
+        let mut config = AuditConfig::new();
+        change(&mut config);
+        config.fit_to_disk(disk_bytes);
+        (config.retention_bytes, config.rotate_bytes)
+    }
+
+    #[test]
+    fn the_default_and_one_more_file_fit_into_a_quarter_of_the_disk() {
+        for disk_bytes in [MIB, 24 * MIB, 10 * GIB, 40 * GIB] {
+            let (kept, file) = sizes(disk_bytes, |_| {});
+            assert_eq!(kept + file, disk_bytes / 4);
+            assert!(file <= kept, "{disk_bytes}");
+        }
+        assert_eq!(sizes(100 * GIB, |_| {}), (10 * GIB, 64 * MIB));
+    }
+
+    #[test]
+    fn a_stated_limit_and_a_log_that_blocks_requests_stay_as_they_are() {
+        let small = 24 * MIB;
+        let today = (10 * GIB, 64 * MIB);
+        assert_eq!(sizes(small, |it| it.on_failure = AuditFailure::Block), today);
+        assert_eq!(sizes(small, |it| it.retention_bytes_min = 10 * GIB), today);
+        assert_eq!(sizes(small, |it| it.retention_bytes_min = GIB), (GIB, 64 * MIB));
+        for stated in [0, GIB] {
+            assert_eq!(sizes(small, |it| it.retention_bytes = stated), (stated, 64 * MIB));
+        }
     }
 }

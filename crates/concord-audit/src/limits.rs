@@ -74,6 +74,9 @@ pub(crate) const AUDIT_RETENTION_DAYS: u64 = 90;
 /// The default maximum size of all files together.
 pub(crate) const AUDIT_RETENTION_BYTES: u64 = 10 << 30;
 
+/// The number of files among which a log on a small disk divides its space, so that a removal takes only a small part.
+pub(crate) const AUDIT_FILES_MIN: u64 = 8;
+
 /// The default number of lines on one page.
 pub const AUDIT_PAGE_DEFAULT: usize = 100;
 

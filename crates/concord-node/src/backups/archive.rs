@@ -40,6 +40,7 @@ use tokio::time::Instant;
 #[doc(hidden)]
 pub use self::index::{Earlier, Purpose, Scope};
 pub(crate) use self::plan::Plan;
+pub(crate) use self::space::state_file_bytes;
 pub use self::status::ArchiveStatus;
 pub(crate) use self::status::UNREPLAYED;
 use crate::error::{Error, ErrorKind};

@@ -2,6 +2,7 @@
 
 mod restore;
 mod schedule;
+mod space;
 
 use std::collections::BTreeMap;
 use std::fmt;

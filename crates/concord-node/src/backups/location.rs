@@ -10,6 +10,7 @@ use concord_raft::Node;
 use concord_raft::backup::BackupRepository;
 use concord_raft::os::OsClock;
 use concord_raft::ports::Clock;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::backups::archive::{Past, Plan};
@@ -43,6 +44,10 @@ pub struct BackupPlace {
     pub(crate) is_bucket: bool,
     /// Whether the backups are inside the data directory.
     pub(crate) is_inside: bool,
+    /// Whether the backups are on the file system of the data directory.
+    pub(super) shares_disk: bool,
+    /// Why the schedule has skipped the backup that is due.
+    pub(crate) skipped: Mutex<Option<String>>,
     /// The file from which the next start reads the keys. `None` also for a pipe, which can be read only once.
     pub(crate) key_file: Option<PathBuf>,
     /// The key of the program, if this process stands in for it and cannot use its backups.
@@ -61,10 +66,8 @@ impl BackupPlace {
         config: &BackupConfig,
         around: &dyn Surroundings,
     ) -> Result<Self, ConfigError> {
-        let (beside, is_inside) = (
-            data_dir.join(DIRECTORY),
-            Plan::placement(config, data_dir, around).1,
-        );
+        let beside = data_dir.join(DIRECTORY);
+        let (shares_disk, is_inside) = Plan::placement(config, data_dir, around);
         let budget = Arc::default();
         let (repository, arriving) = match &config.s3 {
             Some(s3) => (s3.backups_within(&budget)?, beside.clone()),
@@ -92,6 +95,8 @@ impl BackupPlace {
             counts: BackupCounts::default(),
             is_bucket: config.s3.is_some(),
             is_inside,
+            shares_disk,
+            skipped: Mutex::default(),
             key_file: config.encryption_key_file.clone().filter(|file| file.is_file()),
             unreached_key_id: None,
             archive: None,

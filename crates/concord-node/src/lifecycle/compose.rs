@@ -21,6 +21,7 @@ mod reopen;
 mod repair;
 pub(crate) mod start_rules;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -54,8 +55,10 @@ use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::local::latest::Latest;
 use crate::lifecycle::local::running::Running;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
+use crate::memory::files::FilesInMemory;
 use crate::observability::telemetry::{NodeObserver, Telemetry};
 use crate::observability::trace::Traces;
+use crate::os::{device_of, file_system_bytes};
 use crate::requests::service::{Service, ServiceConfig, budget_of};
 use crate::surroundings::{Step, Surroundings};
 use concord_audit::Recorder;
@@ -371,14 +374,31 @@ async fn open_audit(
     around: &Arc<dyn Surroundings>,
     node_id: NodeId,
 ) -> Result<Recorder, OpenError> {
-    let Some(audit) = config.audit.clone() else {
+    let Some(mut audit) = config.audit.clone() else {
         return Ok(Recorder::off());
     };
     let data_dir = config.data_dir.clone();
     if config.run_mode.only_reads {
         return Ok(Recorder::only_reading(&audit, &data_dir));
     }
+    if let Some(disk_bytes) = shared_disk_bytes(config, audit.dir.as_deref().unwrap_or(&data_dir)) {
+        audit.fit_to_disk(disk_bytes);
+    }
     Ok(blocking(around, move || Recorder::open(&audit, &data_dir, node_id)).await??)
+}
+
+/// Returns the size of the disk with the data directory, if `dir` is on it too.
+fn shared_disk_bytes(config: &Config, dir: &Path) -> Option<u64> {
+    let data_dir = std::path::absolute(&config.data_dir).ok()?;
+    let dir = std::path::absolute(dir).ok()?;
+    if device_of(&dir) != device_of(&data_dir) {
+        return None;
+    }
+    let limits = [
+        file_system_bytes(&data_dir),
+        FilesInMemory::files_bytes_of(config),
+    ];
+    limits.into_iter().flatten().min()
 }
 
 async fn open_certificates(

@@ -46,6 +46,11 @@ impl FilesInMemory {
         }
     }
 
+    /// Returns the part of the memory that the files get. `None`: they are on a disk, or the memory is unknown.
+    pub(crate) fn files_bytes_of(config: &Config) -> Option<u64> {
+        Self::memory_with_files(config).map(|memory_bytes| memory_bytes - node_bytes(memory_bytes))
+    }
+
     /// Lowers the sizes of the log in `config`. Returns `None` if the directory is on a disk, or the memory is unknown.
     pub(crate) fn fit(config: &mut Config) -> Option<Self> {
         let memory_bytes = Self::memory_with_files(config)?;

@@ -49,11 +49,13 @@ pub(crate) enum Question {
     RequiresTokens,
     Compaction,
     Release(disks::SmallMember),
+    SkippedBackup,
 }
 
 wire_enums! {
     Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery, 17 OtherClusters,
-        18 Choice, 25 Trials(occasion), 40 Clocks, 56 SlowSyncs, 64 RequiresTokens, 65 Compaction, 66 Release(member) }
+        18 Choice, 25 Trials(occasion), 40 Clocks, 56 SlowSyncs, 64 RequiresTokens, 65 Compaction, 66 Release(member),
+        72 SkippedBackup }
 }
 
 /// Lets a node answer the other members from now on, compare its state with theirs, and check their health.
@@ -80,6 +82,7 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
         Question::Clocks => Ok(clock::clocks(node).to_wire()),
         Question::SlowSyncs => Ok(health::slow_syncs_ms(node).to_wire()),
         Question::RequiresTokens => Ok(node.service().requires_tokens().to_wire()),
+        Question::SkippedBackup => Ok(node.service().backups().skipped.lock().to_wire()),
         Question::Compaction => {
             let service = node.service();
             Ok(service

@@ -2,6 +2,7 @@
 
 use concord_core::Store;
 use concord_core::machine::Machine as _;
+use concord_raft::Node;
 use concord_raft::archive::{Archive, PART_BYTES};
 use tokio::time::Instant;
 
@@ -107,8 +108,13 @@ impl Past {
 
     /// Estimates the size of a base or a snapshot.
     fn stored_state_bytes(&self) -> u64 {
-        let (snapshot, since) = self.0.node.snapshot_bytes();
-        let in_memory = Store::size_of(&self.0.node.published().view).unwrap_or_default();
-        in_memory.min(snapshot.saturating_add(since))
+        state_file_bytes(&self.0.node)
     }
+}
+
+/// Estimates the size of a file with the present state: a snapshot, a backup or a base.
+pub(crate) fn state_file_bytes(node: &Node<Store>) -> u64 {
+    let (snapshot, since) = node.snapshot_bytes();
+    let in_memory = Store::size_of(&node.published().view).unwrap_or_default();
+    in_memory.min(snapshot.saturating_add(since))
 }

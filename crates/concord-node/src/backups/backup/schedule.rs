@@ -16,7 +16,7 @@ use concord_raft::ports::Clock as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::{BackupInfo, Backups};
+use super::{BackupInfo, Backups, space};
 use crate::configuration::config::BackupConfig;
 use crate::error::{Error, ErrorKind};
 use crate::lifecycle::local::{LocalNode, WeakNode};
@@ -170,6 +170,7 @@ impl Schedule {
         if status.leader != Some(status.node_id) {
             // A node that becomes the leader checks the backups immediately.
             self.due = Instant::now();
+            *concord.service().backups().skipped.lock() = None;
             return;
         }
         let is_lost = concord.service().backups().counts().newest() < self.newest;
@@ -178,6 +179,7 @@ impl Schedule {
         }
         match self.perform(concord).await {
             Ok(next) => {
+                *concord.service().backups().skipped.lock() = None;
                 self.failures = 0;
                 self.due = Instant::now() + next;
             }
@@ -217,6 +219,10 @@ impl Schedule {
             tracing::warn!(next_in = ?left, "a lost backup is replaced only once in each interval");
             self.is_replacing = false;
             return Ok(left);
+        }
+        if let Err(error) = space::check_room(concord).await {
+            Backups::report(concord, &Err(error.clone()), began);
+            return Err(error);
         }
         let made = Backups::of(Some(concord)).create().await?;
         tracing::info!(name = made.name, revision = %made.revision, "created a scheduled backup");

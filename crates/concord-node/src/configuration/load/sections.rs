@@ -54,6 +54,9 @@ fn audit(layers: &Layers, is_default: bool) -> Result<Option<AuditConfig>, Confi
     let mut audit = AuditConfig::new();
     audit.secret = named_files::shared_secret(layers, "audit.secret_file")?;
     audit.secret_file = layers.get("audit.secret_file", Raw::path);
+    if layers.get("audit.retention_bytes", Raw::bytes_or_none) == Some(audit.retention_bytes) {
+        audit.retention_bytes_min = audit.retention_bytes;
+    }
     if layers.get("audit.sync", Raw::choice).unwrap_or(audit.sync) != AuditSync::Async {
         layers.reject(
             "audit.sync_interval",

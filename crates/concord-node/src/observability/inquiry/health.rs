@@ -192,6 +192,7 @@ struct Answers {
     clocks: Option<Clocks>,
     slow_syncs_ms: Option<u64>,
     requires_tokens: Option<bool>,
+    skipped_backup: Option<String>,
 }
 
 /// Asks for the trials first, so that the figures include what they have found.
@@ -205,7 +206,7 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
     )
     .await;
     let left = ANSWER_TIMEOUT.saturating_sub(began.elapsed()).max(TRAVEL_TIMEOUT);
-    let (vitals, recovery, other_clusters, choice, clocks, slow_syncs_ms, requires_tokens) = futures::join!(
+    let (vitals, recovery, other_clusters, choice, clocks, slow_syncs_ms, requires_tokens, skipped_backup) = futures::join!(
         ask(node, member, &Question::Vitals, left),
         ask(node, member, &Question::Recovery, left),
         ask(node, member, &Question::OtherClusters, left),
@@ -213,6 +214,7 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
         ask(node, member, &Question::Clocks, left),
         ask(node, member, &Question::SlowSyncs, left),
         ask(node, member, &Question::RequiresTokens, left),
+        ask(node, member, &Question::SkippedBackup, left),
     );
     Answers {
         vitals: match (vitals, &trials) {
@@ -227,6 +229,7 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
         clocks: clocks.ok(),
         slow_syncs_ms: slow_syncs_ms.unwrap_or(None),
         requires_tokens: requires_tokens.ok(),
+        skipped_backup: skipped_backup.unwrap_or(None),
     }
 }
 
@@ -275,6 +278,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         clocks: Vec::new(),
         slow_syncs_ms: Vec::new(),
         requires_tokens: Vec::new(),
+        skipped_backups: Vec::new(),
         queues: None,
     };
     for (member, answers) in members.into_iter().zip(answers) {
@@ -309,6 +313,8 @@ impl checks::Cluster {
             .extend(answers.slow_syncs_ms.map(|took| (member.clone(), took)));
         self.requires_tokens
             .extend(answers.requires_tokens.map(|requires| (member.clone(), requires)));
+        self.skipped_backups
+            .extend(answers.skipped_backup.map(|reason| (member.clone(), reason)));
         self.trials.push((member.clone(), answers.trials));
         self.members.push((member, answers.vitals));
     }

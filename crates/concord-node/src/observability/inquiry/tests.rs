@@ -23,6 +23,8 @@ const RELEASED: &[(&[u8], &str)] = &[
         b"\x42\x03\x01\x02\x80\x20",
         "Release(SmallMember { node_id: NodeId(3), store_id: (1, 2), disk_bytes: 4096 })",
     ),
+    // 0.13.0
+    (b"\x48", "SkippedBackup"),
 ];
 
 #[test]

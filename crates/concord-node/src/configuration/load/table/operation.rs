@@ -63,7 +63,7 @@ rows! {
     "audit.retention_days": integer => (node.audit?.retention_days),
         "how many days audit files are kept; 0: without limit";
     "audit.retention_bytes": bytes_or_none => (node.audit?.retention_bytes),
-        "size limit of all audit files together; 0: no limit";
+        "size limit of all audit files together; 0: no limit. On the disk of the data, the default is at most a quarter of that disk, unless `audit.on_failure` is `block`";
     "audit.queue_lines": count => (node.audit?.queue_lines),
         "limit of lines that wait to be written; further ones are lost, and counted";
 

@@ -23,6 +23,8 @@ pub(in crate::lifecycle::directory) struct AuditNeeds {
     rotate_bytes: u64,
     retention_days: u64,
     retention_bytes: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retention_bytes_min: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -58,6 +60,7 @@ impl AuditNeeds {
             rotate_bytes: audit.rotate_bytes,
             retention_days: audit.retention_days,
             retention_bytes: audit.retention_bytes,
+            retention_bytes_min: (audit.retention_bytes_min > 0).then_some(audit.retention_bytes_min),
         }
     }
 
@@ -87,6 +90,7 @@ impl AuditNeeds {
         audit.rotate_bytes = self.rotate_bytes;
         audit.retention_days = self.retention_days;
         audit.retention_bytes = self.retention_bytes;
+        audit.retention_bytes_min = self.retention_bytes_min.unwrap_or(0);
         Ok(audit)
     }
 
@@ -136,6 +140,12 @@ impl AuditNeeds {
         }
         if audit.retention_bytes == defaults.retention_bytes && !start.names("audit.retention_bytes") {
             audit.retention_bytes = longer(self.retention_bytes, defaults.retention_bytes);
+            // On a small disk, the default must not delete what a stated limit has kept.
+            if self.retention_bytes < audit.retention_bytes {
+                audit.retention_bytes_min = self.retention_bytes;
+            } else {
+                audit.retention_bytes_min = self.retention_bytes_min.unwrap_or(0);
+            }
         }
         Ok(audit)
     }

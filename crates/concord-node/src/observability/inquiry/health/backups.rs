@@ -12,6 +12,15 @@ impl Cluster {
     pub(super) fn backups(&self, check: &mut Check) {
         let all = || self.answered().map(|(_, vitals)| vitals);
         let interval = all().filter_map(|vitals| vitals.backup_interval_ms).max();
+        for (member, reason) in &self.skipped_backups {
+            let advice = "set backup.dir to another disk, or keep fewer backups with backup.keep_count";
+            check.add_of(
+                member,
+                Degraded,
+                &format!("skips its scheduled backups: {reason}"),
+                advice,
+            );
+        }
         if !self.backup_places(check, interval.is_some()) {
             return;
         }

@@ -50,6 +50,8 @@ pub(super) struct Cluster {
     pub(super) compacted_ms_ago: Option<u64>,
     /// The members that have answered whether they let only clients with a token in.
     pub(super) requires_tokens: Vec<(MemberStatus, bool)>,
+    /// The members that skip a scheduled backup, each with the reason.
+    pub(super) skipped_backups: Vec<(MemberStatus, String)>,
     /// The size of the log's files on the node that asks. The other members have about the same entries.
     pub(super) log_bytes: u64,
     pub(super) members: Vec<(MemberStatus, Result<Vitals, InquiryError>)>,

@@ -43,6 +43,7 @@ fn healthy() -> Cluster {
         outdated_indexes: Vec::new(),
         clocks: (1..=4).map(|id| (member(id).0, Clocks::default())).collect(),
         slow_syncs_ms: Vec::new(),
+        skipped_backups: Vec::new(),
         requires_tokens: Vec::new(),
         disk_shortage: None,
         compacted_ms_ago: None,
