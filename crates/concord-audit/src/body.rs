@@ -173,6 +173,11 @@ impl Event {
         self.time
     }
 
+    /// Returns the same event at another time.
+    pub(super) const fn at(&self, time: u64) -> Self {
+        Self { time, ..*self }
+    }
+
     /// Appends the contents to a line of this node. `bytes` are the bytes that belong to the event.
     pub(super) fn write(&self, bytes: &[u8], node: u64, out: &mut Vec<u8>) {
         out.reserve(bytes.len() + TEXT_EXPECTED);

@@ -53,6 +53,8 @@ pub struct AuditConfig {
     pub on_failure: AuditFailure,
     /// Whether reads are recorded. Denied reads are recorded in any case.
     pub log_reads: bool,
+    /// Globs such as `secrets/*`. Without [`AuditConfig::log_reads`], the reads that can return such a key are recorded.
+    pub log_reads_of: Vec<String>,
     /// How keys appear in lines.
     pub key_mode: AuditKeyMode,
     /// The secret that seals the lines. Changes by anyone without the secret are then detectable. At least 16
@@ -86,6 +88,7 @@ impl AuditConfig {
             sync_interval: limits::AUDIT_SYNC_INTERVAL,
             on_failure: AuditFailure::Allow,
             log_reads: false,
+            log_reads_of: Vec::new(),
             key_mode: AuditKeyMode::Plain,
             secret: None,
             secret_file: None,

@@ -150,6 +150,8 @@ pub(super) struct HeaderLine {
     /// Whether the writer ends the file when the clock steps back.
     #[serde(default)]
     pub(super) ordered: bool,
+    /// The allowed reads that the file records: `true`, or a list of patterns.
+    pub(super) log_reads: Option<serde_json::Value>,
     pub(super) seal: String,
     #[serde(default)]
     pub(super) key_id: String,

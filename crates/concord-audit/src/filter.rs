@@ -1,6 +1,6 @@
 //! Filters for queries of the audit log.
 
-use concord_auth::{Action, AdminAction};
+use concord_auth::{Action, AdminAction, ReadAction};
 use concord_core::KeyRange;
 use concord_core::error::ErrorKind;
 use serde::Deserialize;
@@ -9,13 +9,15 @@ use super::body::OK;
 use super::chain::{Hash, Keys};
 use super::event::WITH_KEYS;
 use super::line::{Kind, hidden};
-use super::operation::{TURNED_AWAY, is_named};
+use super::operation::{TURNED_AWAY, is_named, is_read};
 use super::time::Moment;
 
 /// Selects all errors.
 const FAILED: &str = "error";
 /// Selects the requests without permission or without a valid token.
 const DENIED: &str = "denied";
+
+const DAY_MICROS: u64 = 86_400 * 1_000_000;
 
 /// Selects lines of the audit log. The default filter selects every line.
 #[derive(Clone, Debug, Default)]
@@ -96,6 +98,12 @@ struct SeenFacts {
     deleted: Option<u64>,
     /// The tenants that a change of the policy concerns.
     namespaces: Option<String>,
+    /// What a request has done with backups.
+    change: Option<String>,
+    /// Present if a new backup was sent to the caller.
+    download: Option<u64>,
+    /// Present in the lines of a watch after its opening.
+    watch: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -160,6 +168,52 @@ impl Filter {
         Err(format!(
             "there is no result `{wanted:.40}`. All: {OK}, {FAILED} for every error, {DENIED}, {codes}"
         ))
+    }
+
+    /// Returns the positions of the possible readers among the lines that this filter has selected.
+    pub fn possible_readers(&self, lines: &[String]) -> Vec<usize> {
+        let possible = lines
+            .iter()
+            .enumerate()
+            .filter(|(_, line)| self.is_possible_reader(line));
+        possible.map(|(position, _)| position).collect()
+    }
+
+    /// Returns whether a line that this filter has selected shows only that its caller may have read the wanted keys: a
+    /// download of a backup, a lookup, the read of a range, or a watch that was already open.
+    pub(super) fn is_possible_reader(&self, line: &str) -> bool {
+        if !self.is_about_keys() {
+            return false;
+        }
+        let Ok(seen) = serde_json::from_str::<Seen>(line) else {
+            return false;
+        };
+        let is_earlier = Moment::parse(&seen.time).is_some_and(|time| Some(time.last) < self.from);
+        let is_open_watch = is_earlier || seen.metadata.as_ref().is_some_and(|facts| facts.watch.is_some());
+        seen.result == OK && (seen.may_read_any_key() || seen.reads_range() || is_open_watch)
+    }
+
+    /// Returns the filter whose period a search must cover. Without a start, that is as long as the retention.
+    pub(super) fn covered(&self, retention_days: u64, now: u64) -> Self {
+        let mut covered = self.clone();
+        if self.from.is_none() && retention_days > 0 {
+            let end = self.upto.unwrap_or(now).min(now);
+            covered.from = Some(end.saturating_sub(retention_days.saturating_mul(DAY_MICROS)));
+        }
+        covered
+    }
+
+    /// Returns whether the filter asks for a key or a prefix.
+    pub(super) const fn is_about_keys(&self) -> bool {
+        self.key.is_some() || self.prefix.is_some()
+    }
+
+    /// Returns whether the filter would select some allowed reads, perhaps among other requests.
+    pub fn may_select_allowed_reads(&self) -> bool {
+        if self.operation.is_some() {
+            return self.is_about_reads();
+        }
+        self.result.as_deref().is_none_or(|result| result == OK)
     }
 
     /// Returns whether the filter selects every line.
@@ -253,7 +307,12 @@ impl Filter {
         let unlisted = seen
             .may_have_unlisted(&wanted)
             .then_some(Match::Maybe(Doubt::Unlisted));
-        named.chain(unlisted).max().unwrap_or(Match::No)
+        let found = named.chain(unlisted).max().unwrap_or(Match::No);
+        // A search lists a possible reader, and does not fail because of it.
+        if seen.may_read_any_key() || (found == Match::Maybe(Doubt::Hashed) && seen.reads_range()) {
+            return Match::Yes;
+        }
+        found
     }
 }
 
@@ -261,6 +320,19 @@ impl Seen {
     fn is_operation(&self, wanted: &str) -> bool {
         let has_deleted = self.metadata.as_ref().and_then(|facts| facts.deleted) > Some(0);
         is_named(&self.operation, wanted) || has_deleted && wanted == Action::Delete.name()
+    }
+
+    /// Returns whether the request has given its caller data whose keys no line names.
+    fn may_read_any_key(&self) -> bool {
+        let is_download =
+            |facts: &SeenFacts| facts.download.is_some() || facts.change.as_deref() == Some("download");
+        let is_lookup = self.operation == Action::Read(ReadAction::Lookup).name();
+        self.result == OK && (is_lookup || self.metadata.as_ref().is_some_and(is_download))
+    }
+
+    fn reads_range(&self) -> bool {
+        let mut listed = self.keys.iter().flat_map(|keys| &keys.first);
+        is_read(&self.operation) && (self.place.range.is_some() || listed.any(|one| one.range.is_some()))
     }
 
     /// Returns whether the request may concern a wanted key that the line does not name.

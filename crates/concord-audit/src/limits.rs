@@ -77,6 +77,9 @@ pub(crate) const AUDIT_RETENTION_BYTES: u64 = 10 << 30;
 /// The number of files among which a log on a small disk divides its space, so that a removal takes only a small part.
 pub(crate) const AUDIT_FILES_MIN: u64 = 8;
 
+/// The maximum number of patterns in `audit.log_reads`. They fit into the header of a file.
+pub const AUDIT_READ_PATTERNS_MAX: usize = 64;
+
 /// The default number of lines on one page.
 pub const AUDIT_PAGE_DEFAULT: usize = 100;
 

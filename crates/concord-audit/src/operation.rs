@@ -6,6 +6,17 @@ use concord_auth::Action;
 /// The operation in the lines of callers without a valid token.
 pub(super) const TURNED_AWAY: &str = "authenticate";
 
+/// The fact in the lines of a watch after its opening, and its values.
+pub(super) const WATCH_STATE: &str = "watch";
+pub(super) const WATCH_OPEN: &str = "open";
+pub(super) const WATCH_CLOSED: &str = "closed";
+
+/// Returns whether this is the main name of a read.
+pub(super) fn is_read(operation: &str) -> bool {
+    let is_it = |action: &Action| matches!(action, Action::Read(_)) && action.name() == operation;
+    Action::ALL.iter().any(is_it)
+}
+
 /// Returns whether `name` is the main or the second name of the operation with this main name.
 pub(crate) fn is_named(operation: &str, name: &str) -> bool {
     let is_second = |action: &Action| action.metric_name() == name && action.name() == operation;

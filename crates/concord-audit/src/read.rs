@@ -54,7 +54,7 @@ pub(super) fn page(
     after: Option<Place>,
 ) -> io::Result<(Lines, Doubts)> {
     let mut page = Paging {
-        selection: Selection::new(filter, secrets),
+        selection: Selection::new(dir, filter, secrets)?,
         limit,
         visits: 0,
         found: Lines::default(),
@@ -186,7 +186,7 @@ pub(super) fn export(
     secrets: &[Keys],
     mut take: impl FnMut(Vec<u8>) -> bool,
 ) -> io::Result<Doubts> {
-    let mut selection = Selection::new(filter, secrets);
+    let mut selection = Selection::new(dir, filter, secrets)?;
     let mut chunk = Vec::with_capacity(AUDIT_EXPORT_CHUNK_BYTES);
     for path in files::list(dir)?.values() {
         let Some((file, _)) = selection.open(path)? else {

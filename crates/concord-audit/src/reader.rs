@@ -11,11 +11,11 @@ use concord_auth::HiddenText as Secret;
 
 use super::chain::Keys;
 use super::filter::Filter;
-use super::gaps;
 use super::read::{self, Lines, Place};
 use super::status::Shared;
 use super::verify::{AuditHead, AuditReport};
 use super::writer::now_micros;
+use super::{coverage, gaps};
 
 /// The files of one audit log.
 #[derive(Clone)]
@@ -24,8 +24,8 @@ pub struct LogFiles {
     keys: Vec<Keys>,
     /// The writer of the log, if it runs in this process.
     writer: Option<Arc<Shared>>,
-    /// Whether the writer is known not to record the reads that it allows.
-    omits_reads: bool,
+    /// For how many days the writer keeps files. 0: without limit, or unknown.
+    retention_days: u64,
 }
 
 impl LogFiles {
@@ -38,7 +38,7 @@ impl LogFiles {
             dir: dir.as_ref().to_owned(),
             keys: keys.collect(),
             writer: None,
-            omits_reads: false,
+            retention_days: 0,
         }
     }
 
@@ -46,13 +46,13 @@ impl LogFiles {
         writer: Arc<Shared>,
         dir: PathBuf,
         keys: Option<Keys>,
-        omits_reads: bool,
+        retention_days: u64,
     ) -> Self {
         Self {
             dir,
             keys: keys.into_iter().collect(),
             writer: Some(writer),
-            omits_reads,
+            retention_days,
         }
     }
 
@@ -95,16 +95,11 @@ impl LogFiles {
         }
         let mut warnings = Vec::new();
         if after.is_none() {
-            warnings = gaps::warnings(&self.dir, filter, now_micros())?;
+            warnings = self.warnings(filter)?;
             let is_failing = self.writer.as_ref().is_some_and(|writer| writer.is_failing());
             if is_failing && gaps::may_lack_waiting_lines(&self.dir, filter, now_micros())? {
                 warnings.push(
                     "the log cannot be written at the moment, so its newest lines are missing".to_owned(),
-                );
-            }
-            if self.omits_reads && filter.is_about_reads() {
-                warnings.push(
-                    "reads and renewals have a line only if they are rejected, because audit.log_reads is off".to_owned(),
                 );
             }
         }
@@ -120,8 +115,17 @@ impl LogFiles {
     ///
     /// If a file cannot be read.
     pub fn export(&self, filter: &Filter, take: impl FnMut(Vec<u8>) -> bool) -> io::Result<Vec<String>> {
-        let mut warnings = gaps::warnings(&self.dir, filter, now_micros())?;
+        let mut warnings = self.warnings(filter)?;
         warnings.extend(read::export(&self.dir, filter, &self.keys, take)?.warnings());
+        Ok(warnings)
+    }
+
+    /// Returns what the files as a whole lack for a search.
+    fn warnings(&self, filter: &Filter) -> io::Result<Vec<String>> {
+        let now = now_micros();
+        let covered = filter.covered(self.retention_days, now);
+        let mut warnings = gaps::warnings(&self.dir, &covered, now)?;
+        warnings.extend(coverage::warning(&self.dir, &covered)?);
         Ok(warnings)
     }
 }

@@ -10,13 +10,13 @@
 //! If a line is dropped because its caller went away, it is still written, with the result `outcome_unknown`.
 
 use std::fmt;
-use std::ops::Deref;
+use std::ops::{Deref, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use concord_auth::{HiddenText, Principal, Read};
+use concord_auth::{HiddenText, Principal, Read, Request as _};
 use concord_core::error::ErrorKind;
 use concord_core::ids::{NodeId, Revision};
 use concord_core::plural::counted;
@@ -27,15 +27,20 @@ use tokio::sync::oneshot;
 use super::body::{Answered, Body, OK};
 use super::chain::Keys;
 use super::disk::{Disk, OsDisk};
-use super::event::Audited;
-use super::operation::TURNED_AWAY;
+use super::event::{Audited, Facts, put_target};
+use super::files;
+use super::filter::Filter;
+use super::open_watch::OpenWatch;
+use super::operation::{TURNED_AWAY, WATCH_CLOSED, WATCH_OPEN, WATCH_STATE};
 use super::origin::{self, Origin};
 use super::outcome::{RequestError, Unrecorded};
 use super::presence::{DataDir, DirLock};
+use super::read_scope::ReadScope;
 use super::reader::LogFiles;
 use super::recover;
 use super::refusals::{Refusal, Room};
 use super::status::{AuditStatus, Shared};
+use super::time::Moment;
 use super::writer::{Begin, Writer, now_micros};
 use crate::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
 use crate::limits::AUDIT_BARRIER_TIMEOUT;
@@ -55,9 +60,43 @@ pub struct AuditOpenError {
 #[derive(Debug)]
 pub struct Recorder {
     active: Option<Arc<Active>>,
+    /// Whether any allowed read is recorded.
     log_reads: bool,
     /// The directory and the secret of a log that this recorder does not write.
     stored: Option<(PathBuf, Option<HiddenText>)>,
+}
+
+/// What tells a log from all others. Times are in microseconds since the Unix epoch.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct LogIdentity {
+    /// The random name of the log.
+    pub name: u128,
+    /// When its oldest file began.
+    pub began: u64,
+    /// When this process has opened it.
+    pub opened: u64,
+}
+
+impl LogIdentity {
+    fn read(dir: &Path, name: &str) -> std::io::Result<Self> {
+        let opened = now_micros();
+        let oldest = match files::list(dir)?.values().next() {
+            Some(path) => files::read_header(path).ok().flatten(),
+            None => return Ok(Self::new(name, opened, opened)),
+        };
+        // A file that cannot be read may be of any time, and stops no start.
+        let began = oldest.and_then(|header| Moment::parse(&header.time));
+        Ok(Self::new(name, began.map_or(0, |time| time.first), opened))
+    }
+
+    fn new(name: &str, began: u64, opened: u64) -> Self {
+        Self {
+            name: u128::from_str_radix(name, 16).unwrap_or_default(),
+            began,
+            opened,
+        }
+    }
 }
 
 /// Records refusals that come after a request was admitted, such as the end of a watch. It does not keep the log open.
@@ -89,7 +128,11 @@ struct Active {
     hide: Option<Keys>,
     sync: AuditSync,
     on_failure: AuditFailure,
+    /// Whether every read and every renewal is recorded.
     log_reads: bool,
+    reads: ReadScope,
+    identity: LogIdentity,
+    retention_days: u64,
     /// The rate limit for lines about denied reads.
     room: Room,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -182,6 +225,8 @@ impl Recorder {
         tracing::info!(
             dir = %dir.display(), last_seq = found.chain.seq, last_hash = %found.chain.head, "opened the audit log"
         );
+        let identity = LogIdentity::read(&dir, &found.chain.log)?;
+        let reads = ReadScope::new(config.log_reads, config.log_reads_of.iter().map(String::as_str));
         let shared = Arc::new(Shared::new(config.queue_lines));
         let hide = match config.key_mode {
             AuditKeyMode::Plain => None,
@@ -202,7 +247,7 @@ impl Recorder {
             .name("concord-audit".to_owned())
             .spawn(move || writer.run())?;
         Ok(Self {
-            log_reads: config.log_reads,
+            log_reads: !matches!(reads, ReadScope::Nothing),
             stored: None,
             active: Some(Arc::new(Active {
                 shared,
@@ -212,6 +257,9 @@ impl Recorder {
                 sync: config.sync,
                 on_failure: config.on_failure,
                 log_reads: config.log_reads,
+                reads,
+                identity,
+                retention_days: config.retention_days,
                 room: Room::new(Instant::now()),
                 thread: Mutex::new(Some(thread)),
             })),
@@ -296,9 +344,53 @@ impl Recorder {
         self.active.as_ref().map(|active| active.hide.is_none())
     }
 
-    /// Returns whether every read is recorded.
-    pub const fn logs_reads(&self) -> bool {
+    /// Returns whether this read is recorded if it is allowed.
+    #[inline]
+    pub fn records(&self, request: &Read<'_>) -> bool {
         self.log_reads
+            && self
+                .active
+                .as_ref()
+                .is_some_and(|active| active.reads.includes(request))
+    }
+
+    /// Returns the identity of the log that this recorder writes.
+    #[doc(hidden)]
+    pub fn identity(&self) -> Option<LogIdentity> {
+        self.active.as_ref().map(|active| active.identity)
+    }
+
+    /// Returns the period that a search must cover, in microseconds since the Unix epoch.
+    #[doc(hidden)]
+    pub fn period_of(&self, filter: &Filter) -> RangeInclusive<u64> {
+        let retention_days = self.active.as_ref().map_or(0, |active| active.retention_days);
+        let covered = filter.covered(retention_days, now_micros());
+        covered.from.unwrap_or(0)..=covered.upto.unwrap_or(u64::MAX)
+    }
+
+    /// Records that a watch is open, until the result is dropped. `None` if its opening has no line.
+    #[doc(hidden)]
+    pub fn open_watch(&self, principal: &Principal, request: &Read<'_>) -> Option<Box<OpenWatch>> {
+        if !self.records(request) {
+            return None;
+        }
+        let active = self.active.as_ref()?;
+        let origin = origin::current();
+        let line = |state: &str| {
+            let facts: Facts = vec![(WATCH_STATE, state.to_owned().into())];
+            let about = |bytes: &mut Vec<u8>| put_target(bytes, request, active.hide.as_ref());
+            let mut body = Body::new(request.action().name(), about, Some(principal), &facts);
+            let (event, bytes) = body.answered(&Answered {
+                time: 0,
+                result: OK,
+                revision: None,
+                took_micros: 0,
+                origin: origin.as_deref(),
+            });
+            (event, bytes.to_vec())
+        };
+        let watch = OpenWatch::new(&active.shared, line(WATCH_OPEN), line(WATCH_CLOSED));
+        Some(Box::new(watch))
     }
 
     /// Returns the recorder for later refusals of the current request.
@@ -340,7 +432,7 @@ impl Recorder {
                 who().as_deref(),
                 request,
             ))))),
-            None if active.log_reads => {
+            None if self.records(request) => {
                 active.check()?;
                 Ok(Line(Some(Box::new(active.line(
                     Instant::now(),
@@ -440,7 +532,7 @@ impl Recorder {
             writer,
             active.dir.clone(),
             active.keys.clone(),
-            !active.log_reads,
+            active.retention_days,
         ))
     }
 

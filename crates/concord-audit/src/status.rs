@@ -1,11 +1,13 @@
 //! The status of an audit log, shared between its writer and its readers.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::body::Event;
 use super::chain::Hash;
 use super::files;
 use super::queue::Queue;
@@ -42,6 +44,8 @@ pub struct AuditStatus {
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) queue: Queue,
+    /// For each open watch, the line with which a new file repeats it.
+    pub(super) watches: Mutex<BTreeMap<u64, (Event, Vec<u8>)>>,
     lines: AtomicU64,
     bytes: AtomicU64,
     lost: AtomicU64,
@@ -60,6 +64,7 @@ impl Shared {
     pub(super) fn new(lines_max: usize) -> Self {
         Self {
             queue: Queue::new(lines_max),
+            watches: Mutex::default(),
             lines: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             lost: AtomicU64::new(0),

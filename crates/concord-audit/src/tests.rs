@@ -4,6 +4,7 @@ mod damage;
 mod lines;
 mod periods;
 mod pressure;
+mod readers;
 mod reads;
 mod searches;
 mod taken;

@@ -26,6 +26,7 @@ use super::files::{self, Head};
 use super::line::{Chain, FORMAT, Kind};
 use super::presence::{DataDir, DirLock, Finished, Identity};
 use super::queue::{Backlog, Item, Waiter};
+use super::read_scope::ReadScope;
 use super::recover::Opening;
 use super::status::Shared;
 use super::{retention, time};
@@ -41,6 +42,8 @@ struct Current {
     file: Box<dyn Appender>,
     identity: Identity,
     len: u64,
+    /// The length at which the file is full. The open watches at its start do not count, because they could fill it.
+    full_len: u64,
     day: u64,
 }
 
@@ -237,7 +240,7 @@ impl Writer {
             let Some(current) = &mut self.current else {
                 return Err(io::Error::other("no file is open"));
             };
-            let room = self.config.rotate_bytes.saturating_sub(current.len);
+            let room = current.full_len.saturating_sub(current.len);
             let before = self.chain.clone();
             let mut staged = 0;
             let mut unwritten = self.backlog.bytes.get(self.backlog.written..).unwrap_or_default();
@@ -342,7 +345,7 @@ impl Writer {
     fn turn_over(&mut self, now: u64) -> io::Result<()> {
         self.abandon_lost_file()?;
         if let Some(current) = &self.current {
-            if current.accepts(now, &self.chain) && current.len < self.config.rotate_bytes {
+            if current.accepts(now, &self.chain) && current.len < current.full_len {
                 return Ok(());
             }
             self.sync()?;
@@ -375,6 +378,8 @@ impl Writer {
         let (log, node) = (chain.log.clone(), chain.node);
         let (seal, key_id) = (chain.seal.name(), chain.seal.key_id().to_owned());
         let previous = chain.head;
+        let patterns = self.config.log_reads_of.iter().map(String::as_str);
+        let log_reads = ReadScope::new(self.config.log_reads, patterns).header_field();
         chain.append(&mut self.buffer, Kind::Header, now, |line| {
             line.number("format", FORMAT);
             line.text("log", &log);
@@ -382,6 +387,7 @@ impl Writer {
             line.number("node", node);
             line.text("version", env!("CARGO_PKG_VERSION"));
             line.flag("ordered", true);
+            line.written(log_reads.as_bytes());
             line.text("seal", seal);
             if !key_id.is_empty() {
                 line.text("key_id", &key_id);
@@ -389,6 +395,11 @@ impl Writer {
             line.text("previous", previous.as_str());
             opening.write(line);
         });
+        let header_bytes = self.buffer.len();
+        for (event, bytes) in self.shared.watches.lock().values() {
+            chain.append_event(&mut self.buffer, &event.at(now), bytes);
+        }
+        let watches_bytes = (self.buffer.len() - header_bytes) as u64;
         if let Err(error) = file.append(&self.buffer) {
             // Remove the partial file, so that the next attempt can use its name.
             if fs::remove_file(files::path_of(&self.dir, number)).is_ok() {
@@ -405,6 +416,7 @@ impl Writer {
             file,
             identity,
             len: self.buffer.len() as u64,
+            full_len: self.config.rotate_bytes.saturating_add(watches_bytes),
             day: time::day(now),
         });
         Ok(())

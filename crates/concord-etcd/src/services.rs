@@ -282,7 +282,9 @@ mod tests {
             let mut body = response.into_body().into_data_stream();
             assert!(!body.next().await.unwrap().unwrap().is_empty());
         }
-        let page = db.audit().query().key("k").await.unwrap();
+        let mut page = db.audit().query().key("k").await.unwrap();
+        // The watch may have ended already.
+        page.lines.retain(|line| !line.contains(r#""watch":"closed""#));
         assert_eq!(page.lines.len(), 2, "{:?}", page.lines);
         for line in page.lines {
             assert!(line.contains(r#""source":"192.0.2.7""#), "{line}");

@@ -281,12 +281,20 @@ impl<'a> IntoFuture for AuditQuery<'a> {
             }
             self.concord.node()?.service().audit().flush().await;
             let (oldest_first, filter) = (self.oldest_first, self.resolved_filter()?);
+            let lost = match self.cursor {
+                None => inquiry::audit::own_warning(self.concord.node()?, &filter),
+                Some(_) => None,
+            };
             let read = move || {
                 let after = self.cursor.map(|cursor| cursor.place);
-                files.search(&filter, oldest_first, self.limit, after)
+                let found = files.search(&filter, oldest_first, self.limit, after);
+                found.map(|page| AuditPage::new(page, &filter, oldest_first))
             };
-            let page = blocking(read).await?.map_err(unreadable)?;
-            Ok(AuditPage::new(page, oldest_first))
+            let mut page = blocking(read).await?.map_err(unreadable)?;
+            if let Some(warning) = lost {
+                page.warnings.insert(0, warning);
+            }
+            Ok(page)
         })
     }
 }
@@ -303,11 +311,15 @@ pub struct AuditPage {
     /// The reasons why requests that match may be missing from this page, such as a removed file. Only without them does
     /// a search without lines mean that the log has no such request.
     pub warnings: Vec<String>,
+    /// In a search for keys, the positions of the lines whose callers may have read them: by a download of a backup, a
+    /// lookup, the read of a range, or a watch that was open in the period.
+    pub possible_readers: Vec<usize>,
 }
 
 impl AuditPage {
-    fn new((lines, warnings): (Lines, Vec<String>), oldest_first: bool) -> Self {
+    fn new((lines, warnings): (Lines, Vec<String>), filter: &Filter, oldest_first: bool) -> Self {
         Self {
+            possible_readers: filter.possible_readers(&lines.lines),
             warnings,
             lines: lines.lines,
             cursor: lines.next.map(|place| AuditCursor { place, oldest_first }),
@@ -407,7 +419,7 @@ impl AuditDirectory {
         let page = self
             .0
             .search(&without_secret(filter), oldest_first, limit, after)?;
-        Ok(AuditPage::new(page, oldest_first))
+        Ok(AuditPage::new(page, filter, oldest_first))
     }
 
     /// Passes all matching lines to `take`, in chunks of whole lines, until it returns `false`. Returns warnings like

@@ -39,7 +39,7 @@ async fn refused_reads_leave_lines_and_others_where_configured() {
         let mut config = AuditConfig::new();
         config.log_reads = log_reads;
         let recorder = open(dir.path(), &config);
-        assert_eq!(recorder.logs_reads(), log_reads);
+        assert_eq!(recorder.records(&Read::Get(b"a")), log_reads);
         read(&recorder, b"a", Ok(())).await.unwrap();
         read(&recorder, b"b", Err(FORBIDDEN)).await.unwrap_err();
         read(&recorder, b"c", Err(UNAUTHORIZED)).await.unwrap_err();

@@ -24,9 +24,10 @@ fn prefix(prefix: &str) -> Filter {
     }
 }
 
-/// Returns the number of lines, and the warnings as one text.
+/// Returns the number of lines, and the warnings as one text, without the mere note that reads are not recorded.
 fn search(files: &LogFiles, filter: &Filter) -> (usize, String) {
-    let (page, warnings) = files.search(filter, true, 100, None).unwrap();
+    let (page, mut warnings) = files.search(filter, true, 100, None).unwrap();
+    warnings.retain(|warning| !warning.starts_with("allowed reads"));
     (page.lines.len(), warnings.join("; "))
 }
 

@@ -553,6 +553,21 @@ fn a_secret_file_is_read_without_its_line_end() {
 }
 
 #[test]
+fn log_reads_takes_a_flag_or_patterns_and_no_other_word() {
+    let reads = |value: &str| {
+        let loaded = load(&format!("[audit]\nenabled = true\nlog_reads = {value}\n")).ok()?;
+        let audit = loaded.values.node.audit.unwrap();
+        Some((audit.log_reads, audit.log_reads_of.join(" ")))
+    };
+    assert_eq!(reads("true"), Some((true, String::new())));
+    assert_eq!(reads("[\"a/*\", \"b\"]"), Some((false, "a/* b".to_owned())));
+    assert_eq!(reads("\"secrets/*\""), Some((false, "secrets/*".to_owned())));
+    for wrong in ["\"yes\"", "1", "[\"\"]", "['a\\']"] {
+        assert_eq!(reads(wrong), None, "{wrong}");
+    }
+}
+
+#[test]
 fn prod_keeps_an_audit_log_unless_told_otherwise() {
     let prod = "profile = \"prod\"\nauth.mode = \"off\"\ndata_dir = \"d\"\n";
     assert!(load("").unwrap().values.node.audit.is_none());

@@ -130,6 +130,11 @@ pub(crate) struct AuditPageBody {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     warnings: Vec<String>,
+    /// With `key` or `prefix`: the positions in `lines`, from 0, of the requests that may have read such a key. These are
+    /// downloads of backups, lookups, reads of ranges, and watches that were open in the period. Absent if there is none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    possible_readers: Vec<usize>,
 }
 
 /// A member whose audit log was not searched.
@@ -158,7 +163,7 @@ pub(crate) async fn query(app: App, Query(filter, page, _): Query<FilterParams, 
     if page.first == Some(First::Oldest) {
         query = query.oldest_first();
     }
-    let (lines, next_cursor, missing, warnings) = if page.nodes == Some(Nodes::All) {
+    let (lines, next_cursor, missing, warnings, possible_readers) = if page.nodes == Some(Nodes::All) {
         let found = query.of_all_nodes(page.cursor.as_deref()).await?;
         let missing = found.missing.into_iter().map(|(node, reason)| MissingLog {
             node_id: node.get(),
@@ -173,6 +178,7 @@ pub(crate) async fn query(app: App, Query(filter, page, _): Query<FilterParams, 
             found.cursor,
             Some(missing.collect()),
             warnings.collect(),
+            found.possible_readers,
         )
     } else {
         if let Some(cursor) = page.cursor {
@@ -184,6 +190,7 @@ pub(crate) async fn query(app: App, Query(filter, page, _): Query<FilterParams, 
             found.cursor.map(|cursor| cursor.to_string()),
             None,
             found.warnings,
+            found.possible_readers,
         )
     };
     let lines: Result<Vec<_>, serde_json::Error> = lines.into_iter().map(shown).collect();
@@ -192,6 +199,7 @@ pub(crate) async fn query(app: App, Query(filter, page, _): Query<FilterParams, 
         next_cursor,
         missing,
         warnings,
+        possible_readers,
     };
     ok(answer, app.concord.revision())
 }

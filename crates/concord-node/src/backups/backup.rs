@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_auth::AdminAction;
 use concord_core::Store;
+use concord_core::error::Detail;
 use concord_core::ids::{LogIndex, Millis, NodeId, Revision, Term, Timestamp};
 use concord_core::view::ReadView;
 use concord_raft::backup::{
@@ -228,7 +229,7 @@ impl<'a> Backups<'a> {
     }
 
     async fn make(&self) -> Result<BackupInfo, Error> {
-        let (header, view) = self.cut("create").await?;
+        let (header, view) = self.cut(what("create", None)).await?;
         let backups = self.repository()?;
         let service = self.node()?.service();
         let chunks = service.node().old_chunks("the backup", &view);
@@ -249,7 +250,7 @@ impl<'a> Backups<'a> {
     ///
     /// Those of a read.
     pub async fn stream(&self) -> Result<BackupStream, Error> {
-        let (header, view) = self.cut("create").await?;
+        let (header, view) = self.cut(sent("create")).await?;
         let turn = room::export()?;
         let memory = Some(self.node()?.service().old_view("the download of a backup", &view));
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
@@ -273,7 +274,13 @@ impl<'a> Backups<'a> {
     /// `change`.
     #[doc(hidden)]
     pub async fn view(&self, change: &str) -> Result<ReadView, Error> {
-        Ok(self.cut(change).await?.1)
+        // Such a backup goes to the caller.
+        let facts = if change == "create" {
+            sent(change)
+        } else {
+            what(change, None)
+        };
+        Ok(self.cut(facts).await?.1)
     }
 
     /// Returns the files in the directory or bucket, oldest first. This reads only headers. It reports damage after a
@@ -416,9 +423,9 @@ impl<'a> Backups<'a> {
 
     /// Returns the view to back up and its header. The audit log records this step as the backup, because all data
     /// can leave the node with it.
-    async fn cut(&self, change: &str) -> Result<(BackupHeader, ReadView), Error> {
+    async fn cut(&self, facts: Facts) -> Result<(BackupHeader, ReadView), Error> {
         let (consistency, timeout) = (self.consistency, self.node()?.request_timeout());
-        let (local, facts) = (self.node()?, what(change, None));
+        let local = self.node()?;
         let service = local.service();
         let is_last_resort = consistency == ReadConsistency::Eventual && is_cut_off(service.node()).await;
         let (status, view) = if is_last_resort {
@@ -467,6 +474,13 @@ fn what(change: &str, name: Option<&str>) -> Facts {
     if let Some(name) = name.and_then(|name| BackupName::parse(name).ok()) {
         facts.push(("name", name.to_string().into()));
     }
+    facts
+}
+
+/// Returns the facts of a backup that is sent to the caller, who can then read every key.
+fn sent(change: &str) -> Facts {
+    let mut facts = what(change, None);
+    facts.push(("download", Detail::Number(1)));
     facts
 }
 

@@ -66,6 +66,7 @@ pub(crate) fn serve(node: &LocalNode) {
         async move { answer(&node.ok_or("it is stopping")?, &question).await }.boxed()
     }));
     health::spawn(node);
+    audit::roster::spawn(node);
     if node.running().peer_address().is_some() {
         comparison::spawn(node);
     }

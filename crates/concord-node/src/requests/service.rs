@@ -553,7 +553,8 @@ impl Service {
     /// Opens a watch for a caller who was authorized to do so.
     pub fn watch(&self, seen: &AuthorizedView, caller: Caller, plan: watch::Plan) -> Result<Watcher, Error> {
         let access = WatchAccess::new(&self.authorizer, caller, seen, &plan, self.audit.refusals());
-        Watcher::open(&self.watches, plan, access.counted(&self.watches, seen.view())?)
+        let access = access.counted(&self.watches, seen.view())?;
+        Watcher::open(&self.watches, plan, access.recorded(&self.audit))
     }
 
     /// Returns the metrics of requests to this node.

@@ -174,6 +174,58 @@ async fn a_search_that_may_miss_its_key_prints_its_lines_and_then_fails() {
     assert!(ok(node, &files).contains("m10"));
 }
 
+/// Checks that a search for puts prints `found` and fails because of this node. Returns the `--from` that it names.
+async fn start_after_loss(node: &Node, lost: u64, found: &str) -> String {
+    retry("the search names the lost log", async || {
+        let partial = run(node, &["audit", "query", "--operation", "put"]);
+        let named = stderr(&partial).split_once(&format!("lines of node {lost} up to"));
+        let Some((_, rest)) = named.and_then(|(_, rest)| rest.split_once("--from ")) else {
+            return Err(format!("{partial:?}"));
+        };
+        assert_eq!(partial.status.code(), Some(1), "{partial:?}");
+        assert!(stdout(&partial).contains(found), "{partial:?}");
+        Ok(rest.split_once(' ').unwrap().0.to_owned())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_search_fails_for_the_time_of_a_lost_log_and_names_a_later_start() {
+    let mut cluster = Cluster::of(3);
+    for node in &cluster.nodes {
+        node.settings("[audit]\nenabled = true\n");
+    }
+    cluster.start_all();
+    cluster.ready().await;
+    put(cluster.node(1), "kept").await;
+    put(cluster.node(3), "lost").await;
+    let search = async |node: &Node, from: &str| {
+        let words = ["audit", "query", "--operation", "put", "--from", from];
+        retry("a complete search", async || succeeded(run(node, &words))).await
+    };
+    assert!(search(&cluster.nodes[2], "1h").await.contains("lost"));
+    let reads = run(&cluster.nodes[0], &["audit", "query", "--operation", "get"]);
+    assert_eq!(reads.status.code(), Some(1), "{reads:?}");
+    assert!(stderr(&reads).contains("audit.log_reads"), "{reads:?}");
+
+    cluster.node(3).kill();
+    cluster.node(3).wipe();
+    cluster.start_all();
+    cluster.ready().await;
+    put(cluster.node(3), "rejoined").await;
+    let from = start_after_loss(&cluster.nodes[0], 3, "kept").await;
+    let lines = search(&cluster.nodes[0], &from).await;
+    assert!(lines.contains("rejoined") && !lines.contains("kept"), "{lines}");
+
+    retry("the removal", async || {
+        succeeded(run(&cluster.nodes[0], &["cluster", "remove", "2"]))
+    })
+    .await;
+    let from = start_after_loss(&cluster.nodes[0], 2, "rejoined").await;
+    put(cluster.node(1), "last").await;
+    assert!(search(&cluster.nodes[0], &from).await.contains("last"));
+}
+
 #[tokio::test]
 async fn a_refused_reindex_is_in_the_audit_log_as_a_reindex() {
     let mut cluster = Cluster::of(1);

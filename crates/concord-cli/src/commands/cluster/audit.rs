@@ -17,7 +17,9 @@ use crate::args::{
 use crate::error::CliError;
 use crate::output::{cell, plain};
 use crate::session::Session;
-use concord_audit::{AuditHead, Filter, Moment, UNKNOWN_SECRET, is_gap_warning, is_key_warning};
+use concord_audit::{
+    AuditHead, Filter, Moment, UNKNOWN_SECRET, is_gap_warning, is_key_warning, is_read_warning,
+};
 use concord_input::secret::{oddity, read_shared};
 use concord_input::value::{Origin, clean};
 use concord_kv::audit::{AuditCursor, AuditDirectory};
@@ -73,7 +75,7 @@ pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result
 
 async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliError> {
     let mut omissions = Omissions::default();
-    let (lines, cursor) = match &args.place.dir {
+    let (lines, cursor, possible_readers) = match &args.place.dir {
         Some(dir) => {
             let cursor = args.cursor.as_deref().map(str::parse::<AuditCursor>).transpose();
             let cursor = cursor.map_err(|error| CliError::Usage(error.to_string()))?;
@@ -86,11 +88,14 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
                 .lines
                 .iter()
                 .map(|line| serde_json::from_str(line).unwrap_or_else(|_| json!(line)));
-            (lines.collect(), page.cursor.map(|cursor| cursor.to_string()))
+            let cursor = page.cursor.map(|cursor| cursor.to_string());
+            (lines.collect(), cursor, page.possible_readers)
         }
         None => {
             let answer = ask(session, args).await?;
-            omissions.add(session, answer.data()?)?;
+            let mut page: Page = answer.data()?;
+            let possible_readers = std::mem::take(&mut page.possible_readers);
+            omissions.add(session, page)?;
             let mut answer: Value = answer.data()?;
             if session.out.is_json() {
                 session.out.json(&answer)?;
@@ -104,17 +109,17 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
                 .get_mut("lines")
                 .and_then(Value::as_array_mut)
                 .map(std::mem::take);
-            (lines.unwrap_or_default(), cursor)
+            (lines.unwrap_or_default(), cursor, possible_readers)
         }
     };
     if session.out.is_json() {
-        session
-            .out
-            .json(&json!({ "lines": lines, "next_cursor": cursor }))?;
+        let page = json!({ "lines": lines, "next_cursor": cursor, "possible_readers": possible_readers });
+        session.out.json(&page)?;
         return omissions.check(session);
     }
     let mut head = vec!["TIME", "WHO", "OPERATION", "ABOUT", "RESULT", "REVISION"];
-    let mut rows: Vec<_> = lines.iter().map(row).collect();
+    let marked = |(position, line): (usize, &Value)| row(line, possible_readers.contains(&position));
+    let mut rows: Vec<_> = lines.iter().enumerate().map(marked).collect();
     if args.place.dir.is_none() && !args.this_node {
         head.push("NODE");
         for (row, line) in rows.iter_mut().zip(&lines) {
@@ -156,6 +161,8 @@ struct Omissions {
     gap: Option<String>,
     /// The first warning that an omitted request may have a wanted key.
     unknown_keys: Option<String>,
+    /// The first warning that the wanted reads were not recorded.
+    reads: Option<String>,
 }
 
 impl Omissions {
@@ -172,7 +179,9 @@ impl Omissions {
     fn warn(&mut self, session: &mut Session, warnings: Vec<String>) -> Result<(), CliError> {
         for warning in warnings {
             session.out.hint(&format!("warning: {warning}"))?;
-            if is_gap_warning(&warning) {
+            if is_read_warning(&warning) {
+                self.reads.get_or_insert(warning);
+            } else if is_gap_warning(&warning) {
                 self.gap.get_or_insert(warning);
             } else if is_key_warning(&warning) {
                 self.unknown_keys.get_or_insert(warning);
@@ -193,23 +202,27 @@ impl Omissions {
             );
             return Err(CliError::request("incomplete", message));
         }
-        let message = match (self.gap, self.unknown_keys) {
-            (Some(gap), _) => format!(
+        let message = match (self.gap, self.reads, self.unknown_keys) {
+            (Some(gap), _, _) => format!(
                 "the audit log has a gap in this period: {gap}. Restore its files if you have a copy, or choose a period \
                  without the gap with --from and --to"
             ),
-            (None, Some(warning)) => format!(
+            (None, Some(warning), _) => format!(
+                "{warning}. Set audit.log_reads and search the time since then with --from, or list the rejected reads \
+                 with --result denied"
+            ),
+            (None, None, Some(warning)) => format!(
                 "the search may have missed a request: {warning}. Search that time without --key and --prefix, or \
                  exclude such requests with --from, --to or --operation"
             ),
-            (None, None) => return Ok(()),
+            (None, None, None) => return Ok(()),
         };
         Err(CliError::request("incomplete", message))
     }
 }
 
 /// Formats a line for people.
-fn row(line: &Value) -> Vec<String> {
+fn row(line: &Value, is_possible_reader: bool) -> Vec<String> {
     let who = line.get("principal").map(|who| {
         let field = |name| who.get(name).filter(|value| !value.is_null());
         let name = plain(field("name").or(field("id")).or(field("kind")));
@@ -220,6 +233,7 @@ fn row(line: &Value) -> Vec<String> {
     });
     let kind = plain(line.get("kind"));
     let operation = match kind.as_str() {
+        "event" if is_possible_reader => format!("{} (possible reader)", plain(line.get("operation"))),
         "event" => plain(line.get("operation")),
         other => format!("({other})"),
     };
@@ -267,6 +281,8 @@ struct Page {
     missing: Vec<Missing>,
     #[serde(default)]
     warnings: Vec<String>,
+    #[serde(default)]
+    possible_readers: Vec<usize>,
 }
 
 /// A member whose log was not searched.

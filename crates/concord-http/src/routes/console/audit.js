@@ -10,6 +10,10 @@ const HOUR_MS = 60 * 60 * 1e3;
 const COLUMNS = ["When", "Who", "Operation", "Keys", "Result", ["Revision", "number"]];
 const RESULTS = [["", "Any"], ["ok", "Succeeded"], ["denied", "Denied"], ["error", "Failed"]];
 const PERIODS = [["", "Any time"], ["1", "The last hour"], ["24", "The last day"], ["168", "The last week"]];
+// Most logs have no allowed reads, so this warning is only a note.
+const UNRECORDED = /^node \d+: (allowed reads .*)/;
+// The lines whose callers may have read the wanted keys.
+const possibleReaders = new WeakSet();
 
 /// Returns whether a range has exactly the keys that begin with its start.
 function isPrefix({ start, end }) {
@@ -40,7 +44,7 @@ function cells(line) {
     [time(line.time), h("small", {}, line.node && `node ${line.node}`)],
     [principal.name ?? principal.id ?? principal.kind, h("small", {}, line.source)],
     whole,
-    [subject(line), effect(line)],
+    [subject(line), effect(line), possibleReaders.has(line) && badge("possible reader", "info")],
     result && badge(result, result === "ok" ? "good" : "bad"),
     dim(line.revision),
   ];
@@ -70,9 +74,12 @@ export async function show(root, { parameters, signal }) {
   put(root, top, failure && notice("bad", sentence(failure)), lost > 0 && notice("warn", `This node has lost ${number(lost)} lines.`), filter, gaps, place);
   const request = { nodes: "all", principal, operation, prefix, result, from: hours && Date.now() - hours * HOUR_MS, limit: PAGE };
   const load = async (cursor) => {
-    const { lines, next_cursor, missing = [], warnings = [] } = await get("/audit", { ...request, cursor }, signal);
+    const { lines, next_cursor, missing = [], warnings = [], possible_readers = [] } = await get("/audit", { ...request, cursor }, signal);
     const absent = missing.map(({ node_id, reason }) => `The lines of node ${node_id} are missing: ${reason}.`);
-    put(gaps, [...absent, ...warnings.map((warning) => `The search may be incomplete: ${warning}.`)].map((text) => notice("warn", text)));
+    const serious = warnings.filter((warning) => !UNRECORDED.test(warning)).map((warning) => `The search may be incomplete: ${warning}.`);
+    const notes = new Set(warnings.flatMap((warning) => warning.match(UNRECORDED)?.[1] ?? []));
+    put(gaps, [...absent, ...serious].map((text) => notice("warn", text)), [...notes].map((text) => notice("info", sentence(text))));
+    for (const position of possible_readers) possibleReaders.add(lines[position]);
     return { items: lines, next: next_cursor };
   };
   return paged(place, { load, size: PAGE, draw: (lines) => table(COLUMNS, lines.map(cells), "No line matches.") });

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use concord_core::glob::Glob;
 use concord_core::ids::NodeId;
 use concord_core::value::PACKING_LEVELS;
 
@@ -504,6 +505,16 @@ fn check_audit(audit: &AuditConfig) -> Result<(), ConfigError> {
             "audit.secret_file",
             "audit.key_mode = \"hash\" needs a secret for the hashes",
         ));
+    }
+    if audit.log_reads_of.len() > limits::AUDIT_READ_PATTERNS_MAX {
+        let reason = format!("must have at most {} patterns", limits::AUDIT_READ_PATTERNS_MAX);
+        return Err(ConfigError::invalid("audit.log_reads", reason));
+    }
+    for pattern in &audit.log_reads_of {
+        if let Err(error) = Glob::new(pattern.clone()) {
+            let reason = format!("has the invalid pattern `{pattern:.80}`: {error}");
+            return Err(ConfigError::invalid("audit.log_reads", reason));
+        }
     }
     if !limits::AUDIT_ROTATE_RANGE.contains(&audit.rotate_bytes) {
         return Err(ConfigError::invalid(

@@ -156,6 +156,23 @@ impl Raw {
         Ok(items)
     }
 
+    /// Parses which reads are logged: all, or those of some patterns.
+    pub(super) fn reads(&self) -> Result<(bool, Vec<String>), String> {
+        if let Ok(is_all) = self.boolean() {
+            return Ok((is_all, Vec::new()));
+        }
+        // A word such as `yes` or `1` is hardly meant as the name of a key.
+        let has_patterns = match self {
+            Self::Text(text) => !text.chars().all(char::is_alphanumeric),
+            Self::List(_) => true,
+            Self::Number(_) | Self::Bool(_) | Self::Other(_) => false,
+        };
+        if !has_patterns {
+            return Err(self.instead_of("true or false, or patterns such as \"secrets/*\""));
+        }
+        Ok((false, self.list()?))
+    }
+
     pub(super) fn path(&self) -> Result<PathBuf, String> {
         self.text().map(PathBuf::from)
     }

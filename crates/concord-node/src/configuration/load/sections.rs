@@ -54,6 +54,7 @@ fn audit(layers: &Layers, is_default: bool) -> Result<Option<AuditConfig>, Confi
     let mut audit = AuditConfig::new();
     audit.secret = named_files::shared_secret(layers, "audit.secret_file")?;
     audit.secret_file = layers.get("audit.secret_file", Raw::path);
+    (audit.log_reads, audit.log_reads_of) = layers.get("audit.log_reads", Raw::reads).unwrap_or_default();
     if layers.get("audit.retention_bytes", Raw::bytes_or_none) == Some(audit.retention_bytes) {
         audit.retention_bytes_min = audit.retention_bytes;
     }

@@ -187,7 +187,9 @@ impl Survey {
     /// Returns whether the program has an audit log, and whether that records reads.
     pub(crate) fn audit(&self) -> Option<bool> {
         match self.knows_settings() {
-            true => self.audit_needs().map(|audit| audit.log_reads),
+            true => self
+                .audit_needs()
+                .map(|audit| audit.log_reads || !audit.log_reads_of.is_empty()),
             false => self.facts.audit_gap.is_some().then_some(false),
         }
     }

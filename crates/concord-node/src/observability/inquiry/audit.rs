@@ -3,6 +3,8 @@
 //! Each member returns one page. The merge ends where a member may have further lines that belong before the next one,
 //! so the pages of a search together have every line once, in order. Times are those of each node's clock.
 
+pub(super) mod roster;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use concord_core::ids::NodeId;
 use concord_core::wire::{DecodeError, Input, Wire};
 use concord_core::wire_structs;
 
+use self::roster::LostLog;
 use super::{Question, ask_each, with_own};
 use crate::error::{Error, ErrorKind};
 use crate::lifecycle::local::LocalNode;
@@ -22,6 +25,7 @@ use crate::limits::AUDIT_PAGE_MAX;
 const PATIENCE: Duration = Duration::from_secs(8);
 /// The size at which a member ends its page.
 const PAGE_BYTES: usize = 1 << 20;
+const EARLIER_RELEASE: &str = "its release does not say whether it has always recorded allowed reads";
 const NO_LOG: &str = "it has no audit log";
 
 /// A page of the lines of all nodes.
@@ -37,6 +41,8 @@ pub struct ClusterAuditPage {
     pub missing: Vec<(NodeId, String)>,
     /// The reasons why requests that match may be missing from the lines of a member.
     pub warnings: Vec<(NodeId, String)>,
+    /// The positions of the lines whose callers may have read the wanted keys, such as by downloading a backup.
+    pub possible_readers: Vec<usize>,
 }
 
 /// A [`Place`] as it travels: the file and the offset.
@@ -74,14 +80,17 @@ wire_structs! {
     Found { lines, next, reached }
 }
 
-/// The answer of a member: a page and its warnings.
+/// The answer of a member: a page, its warnings, and from release 0.13.0 on its own earlier logs.
 #[derive(Debug)]
-pub(super) struct Searched(Found, Vec<String>);
+pub(super) struct Searched(Found, Vec<String>, Option<Vec<LostLog>>);
 
 impl Wire for Searched {
     fn write(&self, out: &mut Vec<u8>) {
         self.0.write(out);
         self.1.write(out);
+        if let Some(lost) = &self.2 {
+            lost.write(out);
+        }
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
@@ -90,7 +99,11 @@ impl Wire for Searched {
             Ok(()) => vec!["its release does not report what its search may have missed".to_owned()],
             Err(_) => Wire::read(input)?,
         };
-        Ok(Self(found, warnings))
+        let lost = match input.end() {
+            Ok(()) => None,
+            Err(_) => Some(Wire::read(input)?),
+        };
+        Ok(Self(found, warnings, lost))
     }
 }
 
@@ -119,6 +132,12 @@ pub async fn page(
         Some(text) => parse(text, oldest_first).ok_or_else(unknown)?,
         None => Cursor::new(),
     };
+    let checks_period = cursor.is_empty() && filter.revisions.is_empty();
+    let mut lost = Vec::new();
+    if checks_period {
+        roster::update_for_search(node).await;
+        lost = roster::lost_logs(node);
+    }
     let members = with_own(node.service().node().status().members, node.running().node_id());
     let question = |after| Question::AuditLines(Wanted::new(filter.clone(), oldest_first, limit, after));
     let questions: Vec<_> = members
@@ -131,7 +150,11 @@ pub async fn page(
     let (mut pages, mut missing, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for ((member, _), answer) in questions.iter().zip(ask_each(node, &questions, PATIENCE).await) {
         match answer {
-            Ok(Searched(found, own)) => {
+            Ok(Searched(found, own, earlier_logs)) => {
+                if checks_period && earlier_logs.is_none() && filter.may_select_allowed_reads() {
+                    warnings.push((member.node_id, EARLIER_RELEASE.to_owned()));
+                }
+                lost.extend(earlier_logs.into_iter().flatten());
                 pages.push((member.node_id, found));
                 warnings.extend(own.into_iter().map(|warning| (member.node_id, warning)));
             }
@@ -142,15 +165,33 @@ pub async fn page(
         let message = "this node has no audit log, and no other member has one";
         return Err(Error::new(ErrorKind::Unsupported, message));
     }
+    if checks_period && let Some(warning) = roster::warning(&lost, &node.service().audit().period_of(filter))
+    {
+        warnings.insert(0, warning);
+    }
     let (lines, rests) = merge(pages, oldest_first, limit);
     let has_more = rests.values().any(Option::is_some);
     cursor.extend(rests);
     Ok(ClusterAuditPage {
+        possible_readers: filter.possible_readers(&lines),
         lines,
         cursor: has_more.then(|| text(&cursor, oldest_first)),
         missing,
         warnings,
     })
+}
+
+/// Returns a warning if a search of only this node's log needs a log that it has lost.
+pub fn own_warning(node: &LocalNode, filter: &Filter) -> Option<String> {
+    let period = node.service().audit().period_of(filter);
+    roster::warning(&own_lost_logs(node), &period).map(|(_, warning)| warning)
+}
+
+/// Returns the earlier logs of this node. It knows of them before the roster does.
+fn own_lost_logs(node: &LocalNode) -> Vec<LostLog> {
+    let mut lost = roster::lost_logs(node);
+    lost.retain(|log| log.node == node.running().node_id());
+    lost
 }
 
 impl Wanted {
@@ -208,7 +249,7 @@ pub(super) async fn own_lines(node: &LocalNode, wanted: Wanted) -> Result<Search
         .blocking(read)
         .await
         .map_err(|error| error.to_string())?;
-    page.map(|(lines, warnings)| Searched(Found::new(lines), warnings))
+    page.map(|(lines, warnings)| Searched(Found::new(lines), warnings, Some(own_lost_logs(node))))
         .map_err(|error| format!("its audit log cannot be read: {error}"))
 }
 
@@ -322,9 +363,12 @@ mod tests {
         let page = || page_of(&[(line(1, 1, 1), true)], None, 5, 5);
         let older: Searched = super::super::read(&page().to_wire()).unwrap();
         assert_eq!((older.0.lines, older.1.len()), (page().lines, 1));
-        let newer = Searched(page(), Vec::new()).to_wire();
+        let newer = Searched(page(), Vec::new(), Some(Vec::new())).to_wire();
         assert_eq!(super::super::read::<Found>(&newer).unwrap().lines, page().lines);
-        assert!(super::super::read::<Searched>(&newer).unwrap().1.is_empty());
+        let newer: Searched = super::super::read(&newer).unwrap();
+        assert!(newer.1.is_empty() && newer.2.is_some());
+        let previous = Searched(page(), Vec::new(), None).to_wire();
+        assert!(super::super::read::<Searched>(&previous).unwrap().2.is_none());
     }
 
     proptest! {

@@ -66,7 +66,7 @@ impl Service {
         consistency: ReadConsistency,
         view: &ReadView,
     ) -> Option<Result<Identified<'_>, Error>> {
-        if self.audit.logs_reads() {
+        if self.audit.records(request) {
             return None;
         }
         let span = self.traces.child(READ_SPAN);

@@ -23,7 +23,7 @@ impl Service {
         if view.version().version < MachineVersion::NINTH {
             return None;
         }
-        if self.audit.logs_reads() {
+        if self.audit.records(&Read::Get(key)) {
             return None;
         }
         // A login can end without a new revision of the policy.

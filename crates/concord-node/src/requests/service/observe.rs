@@ -205,6 +205,19 @@ impl Service {
             .record(self.identified(caller).as_deref(), read, error.kind());
     }
 
+    /// Writes the audit line of a read that was admitted as another one, such as the watch of a subscription.
+    ///
+    /// # Errors
+    ///
+    /// `overloaded` if the audit line could not be written and the settings require it.
+    #[doc(hidden)]
+    pub fn record_read(&self, caller: &Caller, read: &Read<'_>, revision: Revision) -> Result<(), Error> {
+        let outcome = Ok::<_, Error>(revision);
+        let line = self.audit.read(|| self.identified(caller), read, &outcome)?;
+        line.finish_now(&outcome, |revision| *revision);
+        Ok(())
+    }
+
     /// Reports a read of the latest view of this node.
     ///
     /// # Errors

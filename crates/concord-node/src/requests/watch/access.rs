@@ -7,7 +7,7 @@ use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_audit::LateRefusals;
+use concord_audit::{LateRefusals, OpenWatch, Recorder};
 use concord_auth::{Place, Principal, Read};
 use concord_core::Keys;
 use concord_core::ids::{Revision, Timestamp};
@@ -70,6 +70,8 @@ pub(crate) struct WatchAccess {
     end: Option<Pin<Box<Sleep>>>,
     /// Counts the watch for the tenant of its caller.
     _share: Option<Share<Box<[u8]>>>,
+    /// Records in the audit log for how long the watch is open.
+    _audited: Option<Box<OpenWatch>>,
 }
 
 impl WatchAccess {
@@ -90,6 +92,7 @@ impl WatchAccess {
             authorized_by: seen.view().policy_revision(),
             end: sleep_until_end(seen.principal(), authorizer.present(seen.view())),
             _share: None,
+            _audited: None,
         }
     }
 
@@ -103,6 +106,15 @@ impl WatchAccess {
             _share: Some(share),
             ..self
         })
+    }
+
+    /// Lets the audit log record that the watch is open, if it records such reads.
+    pub(crate) fn recorded(self, audit: &Recorder) -> Self {
+        let audited = audit.open_watch(self.sight.principal(), &self.watched.read());
+        Self {
+            _audited: audited,
+            ..self
+        }
     }
 
     /// Whether the caller's rights depend on the policy.

@@ -121,6 +121,7 @@ async fn every_read_leaves_a_line_where_reads_are_logged() {
     let operations: Vec<_> = lines
         .iter()
         .filter(of_root)
+        .filter(|line| line["metadata"]["watch"] != "closed")
         .map(|line| line["operation"].as_str().unwrap())
         .collect();
     assert_eq!(
@@ -248,6 +249,7 @@ async fn lines_contain_the_range_or_index_of_a_read() {
         let told: Vec<_> = lines
             .iter()
             .filter(|line| line["principal"]["name"] == who && line["operation"] != "create_index")
+            .filter(|line| line["metadata"]["watch"] != "closed")
             .map(|line| {
                 assert_eq!(line["result"], result, "{line}");
                 let about = places
@@ -357,5 +359,35 @@ async fn a_restore_that_is_refused_leaves_a_line() {
     let restores = events(&lines, "restore");
     let results: Vec<_> = restores.iter().map(|line| &line["result"]).collect();
     assert_eq!(results, ["forbidden", "corrupt"]);
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_search_lists_the_readers_of_a_secret_and_marks_the_possible_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut audit = AuditConfig::new();
+    audit.log_reads_of = vec!["secrets/*".to_owned()];
+    let db = open_with_auth(&dir, audit).await;
+    let root = db.as_principal(ROOT);
+    let watcher = root.watch().key("secrets/db").await.unwrap();
+    // This waits for the line of the watch, which is therefore before the period.
+    assert_eq!(events(&lines(&db).await, "watch").len(), 1);
+    let from = std::time::SystemTime::now();
+    root.get("secrets/db").await.unwrap();
+    root.get("app/name").await.unwrap();
+    root.scan().await.unwrap();
+    root.backups().create().await.unwrap();
+    drop(root.backups().stream().await.unwrap());
+
+    let search = db.audit().query().key("secrets/db").from(from).oldest_first();
+    let page = search.await.unwrap();
+    let operation = |line: &String| serde_json::from_str::<Value>(line).unwrap()["operation"].clone();
+    let operations: Vec<Value> = page.lines.iter().map(operation).collect();
+    assert_eq!(operations, ["watch", "get", "scan", "backup"]);
+    assert_eq!(page.possible_readers, [0, 2, 3]);
+    assert!(page.warnings.is_empty(), "{:?}", page.warnings);
+    let other = db.audit().query().key("app/name").operation("get").await.unwrap();
+    assert!(other.lines.is_empty() && other.warnings[0].contains("audit.log_reads"));
+    drop(watcher);
     db.shutdown().await.unwrap();
 }

@@ -52,6 +52,9 @@ impl Local {
                 let after = request.after.unwrap_or(Position::behind(subscription.acked));
                 let seen = reached(self, after, seen, ((), |()| Read::Subscriptions), &plan).await?;
                 let filter = filter_of(&subscription)?;
+                let watched = Watched::new(&filter.selector, false);
+                self.service()
+                    .record_read(self.caller(), &watched.read(), seen.view().revision())?;
                 consumer = Consumer::new(self, &seen, (subscription, filter.clone()), after);
                 (seen, filter, Some(after), false)
             }

@@ -52,8 +52,8 @@ rows! {
         "how often lines are synced to disk if `audit.sync` is `async`";
     "audit.on_failure": choice<AuditFailure> => (node.audit?.on_failure),
         "`allow` or `block` requests while audit lines cannot be written";
-    "audit.log_reads": boolean => (node.audit?.log_reads),
-        "also log reads and renewals of leases; rejected ones are always logged";
+    "audit.log_reads": reads, shown as logged_reads,
+        "`true`: also log reads and renewals of leases. Patterns such as `secrets/*`: also log the reads of these keys. Rejected ones are always logged";
     "audit.key_mode": choice<AuditKeyMode> => (node.audit?.key_mode),
         "`plain`: lines contain the keys. `hash`: lines contain only hashes of the keys";
     "audit.secret_file": path, shown as |values| values.node.audit.as_ref()?.secret.shown(),
@@ -185,4 +185,12 @@ fn access_key(values: &Values) -> Option<Raw> {
         S3Credentials::Keys { secret, .. } => secret.shown(),
         S3Credentials::Platform => None,
     }
+}
+
+fn logged_reads(values: &Values) -> Option<Raw> {
+    let audit = values.node.audit.as_ref()?;
+    if audit.log_reads || audit.log_reads_of.is_empty() {
+        return audit.log_reads.shown();
+    }
+    audit.log_reads_of.shown()
 }

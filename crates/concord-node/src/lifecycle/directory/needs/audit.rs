@@ -19,6 +19,8 @@ pub(in crate::lifecycle::directory) struct AuditNeeds {
     sync_interval_ms: u64,
     blocks: bool,
     pub(in crate::lifecycle::directory) log_reads: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::lifecycle::directory) log_reads_of: Vec<String>,
     hashes_keys: bool,
     rotate_bytes: u64,
     retention_days: u64,
@@ -56,6 +58,7 @@ impl AuditNeeds {
             sync_interval_ms: millis(audit.sync_interval),
             blocks: audit.on_failure == AuditFailure::Block,
             log_reads: audit.log_reads,
+            log_reads_of: audit.log_reads_of.clone(),
             hashes_keys: audit.key_mode == AuditKeyMode::Hash,
             rotate_bytes: audit.rotate_bytes,
             retention_days: audit.retention_days,
@@ -84,6 +87,7 @@ impl AuditNeeds {
             audit.on_failure = AuditFailure::Block;
         }
         audit.log_reads = self.log_reads;
+        audit.log_reads_of.clone_from(&self.log_reads_of);
         if self.hashes_keys {
             audit.key_mode = AuditKeyMode::Hash;
         }
