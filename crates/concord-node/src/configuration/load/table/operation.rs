@@ -52,8 +52,8 @@ rows! {
         "how often lines are synced to disk if `audit.sync` is `async`";
     "audit.on_failure": choice<AuditFailure> => (node.audit?.on_failure),
         "`allow` or `block` requests while audit lines cannot be written";
-    "audit.log_reads": boolean => (node.audit?.log_reads),
-        "also log reads and renewals of leases; rejected ones are always logged";
+    "audit.log_reads": reads, shown as logged_reads,
+        "`true`: also log reads and renewals of leases. Patterns such as `secrets/*`: also log the reads of these keys. Rejected ones are always logged";
     "audit.key_mode": choice<AuditKeyMode> => (node.audit?.key_mode),
         "`plain`: lines contain the keys. `hash`: lines contain only hashes of the keys";
     "audit.secret_file": path, shown as |values| values.node.audit.as_ref()?.secret.shown(),
@@ -63,7 +63,7 @@ rows! {
     "audit.retention_days": integer => (node.audit?.retention_days),
         "how many days audit files are kept; 0: without limit";
     "audit.retention_bytes": bytes_or_none => (node.audit?.retention_bytes),
-        "size limit of all audit files together; 0: no limit";
+        "size limit of all audit files together; 0: no limit. On the disk of the data, the default is at most a quarter of that disk, unless `audit.on_failure` is `block`";
     "audit.queue_lines": count => (node.audit?.queue_lines),
         "limit of lines that wait to be written; further ones are lost, and counted";
 
@@ -185,4 +185,12 @@ fn access_key(values: &Values) -> Option<Raw> {
         S3Credentials::Keys { secret, .. } => secret.shown(),
         S3Credentials::Platform => None,
     }
+}
+
+fn logged_reads(values: &Values) -> Option<Raw> {
+    let audit = values.node.audit.as_ref()?;
+    if audit.log_reads || audit.log_reads_of.is_empty() {
+        return audit.log_reads.shown();
+    }
+    audit.log_reads_of.shown()
 }

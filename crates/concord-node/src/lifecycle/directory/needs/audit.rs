@@ -19,10 +19,14 @@ pub(in crate::lifecycle::directory) struct AuditNeeds {
     sync_interval_ms: u64,
     blocks: bool,
     pub(in crate::lifecycle::directory) log_reads: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::lifecycle::directory) log_reads_of: Vec<String>,
     hashes_keys: bool,
     rotate_bytes: u64,
     retention_days: u64,
     retention_bytes: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retention_bytes_min: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -54,10 +58,12 @@ impl AuditNeeds {
             sync_interval_ms: millis(audit.sync_interval),
             blocks: audit.on_failure == AuditFailure::Block,
             log_reads: audit.log_reads,
+            log_reads_of: audit.log_reads_of.clone(),
             hashes_keys: audit.key_mode == AuditKeyMode::Hash,
             rotate_bytes: audit.rotate_bytes,
             retention_days: audit.retention_days,
             retention_bytes: audit.retention_bytes,
+            retention_bytes_min: (audit.retention_bytes_min > 0).then_some(audit.retention_bytes_min),
         }
     }
 
@@ -81,12 +87,14 @@ impl AuditNeeds {
             audit.on_failure = AuditFailure::Block;
         }
         audit.log_reads = self.log_reads;
+        audit.log_reads_of.clone_from(&self.log_reads_of);
         if self.hashes_keys {
             audit.key_mode = AuditKeyMode::Hash;
         }
         audit.rotate_bytes = self.rotate_bytes;
         audit.retention_days = self.retention_days;
         audit.retention_bytes = self.retention_bytes;
+        audit.retention_bytes_min = self.retention_bytes_min.unwrap_or(0);
         Ok(audit)
     }
 
@@ -136,6 +144,12 @@ impl AuditNeeds {
         }
         if audit.retention_bytes == defaults.retention_bytes && !start.names("audit.retention_bytes") {
             audit.retention_bytes = longer(self.retention_bytes, defaults.retention_bytes);
+            // On a small disk, the default must not delete what a stated limit has kept.
+            if self.retention_bytes < audit.retention_bytes {
+                audit.retention_bytes_min = self.retention_bytes;
+            } else {
+                audit.retention_bytes_min = self.retention_bytes_min.unwrap_or(0);
+            }
         }
         Ok(audit)
     }

@@ -54,6 +54,8 @@ pub(super) struct Cluster {
     pub(super) requires_tokens: Vec<(MemberStatus, bool)>,
     /// Whether a valid token can administer the cluster. `None`: the node that asks needs no tokens, or has no data at present.
     pub(super) has_administrator: Option<bool>,
+    /// The members that skip a scheduled backup, each with the reason.
+    pub(super) skipped_backups: Vec<(MemberStatus, String)>,
     /// The size of the log's files on the node that asks. The other members have about the same entries.
     pub(super) log_bytes: u64,
     pub(super) members: Vec<(MemberStatus, Result<Vitals, InquiryError>)>,
