@@ -137,8 +137,11 @@ def test_the_settings_for_tls_name_the_authority_and_never_send_plain_text(shop,
         assert Cache(uri, {"OPTIONS": {"CONNECTION_POOL_KWARGS": tls}}).get_or_set("a", 1) == 1
         with pytest.raises(ValueError, match="remove ciphers"):
             shop(uri, broker_use_ssl={**tls, "ssl_ciphers": "HIGH"}).app.connection().connect()
-        monkeypatch.setenv("CONCORD_ENDPOINTS", f"https://{node.address},{node.address}")
+        bare = f"concord://{node.address}"
+        assert shop(bare, broker_use_ssl=tls, redis_backend_use_ssl=tls).s("echo", 1).delay().state == "PENDING"
+        assert Cache(bare, {"OPTIONS": tls}).get("a") == 1
+        monkeypatch.setenv("CONCORD_ENDPOINTS", f"https://{node.address},http://{node.address}")
         with pytest.raises(ValueError, match="would send plain text"):
             shop("concord://", broker_use_ssl=tls).app.connection().connect()
         with pytest.raises(DjangoImproperlyConfigured, match="would send plain text"):
-            Cache(f"concord://{node.address}", {"OPTIONS": tls})
+            Cache(bare, {"OPTIONS": {"ssl_cert_reqs": ssl.CERT_REQUIRED}})

@@ -144,6 +144,25 @@ def test_uris_and_variables_have_the_credentials(secured, dead_address, monkeypa
     assert limits.storage.storage_from_string(uri).incr("key", 3600) == 2
 
 
+def test_an_endpoint_without_a_scheme_uses_tls_if_certificates_are_given(secured, monkeypatch):
+    arguments = secured | {"endpoints": secured["endpoints"].removeprefix("https://")}
+    concord_kv.connect(**arguments).put("bare", 1)
+    assert asyncio.run(aio.connect(**arguments).get("bare")) == 1
+    for name, value in arguments.items():
+        monkeypatch.setenv(f"CONCORD_{name.upper()}", str(value))
+    assert concord_kv.from_env().get("bare") == asyncio.run(aio.from_env().get("bare")) == 1
+    uri = f"concord://:{secured['token']}@{arguments['endpoints']}"
+    assert limits.storage.storage_from_string(uri).incr("bare", 3600) == 1
+
+
+@pytest.mark.parametrize("names", [["ca_cert"], ["client_cert", "client_key"]])
+def test_no_endpoint_is_plain_if_certificates_are_given(secured, names):
+    files = {name: secured[name] for name in names}
+    assert "https://a:1, https://b:4000/path" in repr(concord_kv.connect("a:1,b/path", **files))
+    with pytest.raises(ValueError, match="would send plain text"):
+        concord_kv.connect("https://a:1,http://b:1", **files)
+
+
 @pytest.mark.parametrize(
     "arguments",
     [[[]], [""], ["ftp://:secret@a"], ["http://ada:secret"], ["a?secret"], ["a", "secret\r\nx: y"], ["a", None, 0]],

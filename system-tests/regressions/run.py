@@ -41,6 +41,8 @@ PYTHON_TESTS = [
     "test_registry.py::test_an_observer_continues_in_a_store_with_a_higher_revision",
     "test_registry.py::test_an_observer_whose_polls_are_refused_warns_and_reads_no_list",
     "test_credentials.py::test_a_token_file_is_read_as_the_command_line_reads_it",
+    "test_servers.py::test_an_endpoint_without_a_scheme_uses_tls_if_certificates_are_given",
+    "test_servers.py::test_no_endpoint_is_plain_if_certificates_are_given",
 ]
 # The exit codes of pytest. Any other one means that it has not found or not imported the test.
 OUTCOMES = {0: "passed", 1: "failed"}

@@ -93,7 +93,7 @@ def of_uri(uri: str, certificates: Certificates | None = None) -> Settings:
             "concord+https://:TOKEN@a:4000 and concord://"
         )
     scheme, token, hosts = servers.groups()
-    urls = [f"{scheme or 'http'}://{host}" for host in hosts.split(",")]
+    urls = [f"{scheme}://{host}" if scheme else host for host in hosts.split(",")]
     return of_servers(urls, unquote(token) if token else None, _timeout(), _certificates(certificates))
 
 

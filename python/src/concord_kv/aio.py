@@ -147,7 +147,8 @@ def connect(
     """Returns a handle for the servers of one cluster. Each new connection uses the present content of the PEM files.
 
     Args:
-        endpoints: The URLs of nodes or of a proxy, as a list or separated by commas.
+        endpoints: The URLs of nodes or of a proxy, as a list or separated by commas. With a PEM file, `host:port` means
+            `https://host:port`, and `http://` is refused.
         token: For a cluster with authentication.
         timeout: How long each call may take, with all its retries.
         ca_cert: A PEM file with the authorities to trust for `https`, instead of those of the system.

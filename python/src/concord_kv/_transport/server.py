@@ -16,6 +16,8 @@ from .._values import text
 from .connection import Connection, Timeouts
 from .credentials import Path, Tls, TokenFile, check_token
 
+_NODE_PORT = 4000
+
 
 @dataclass(frozen=True)
 class Certificates:
@@ -25,12 +27,15 @@ class Certificates:
     client_cert: Path | None
     client_key: Path | None
 
+    def demand_tls(self) -> bool:
+        return bool(self.ca_cert or self.client_cert or self.client_key)
+
 
 class Server:
     is_remote = True
 
     def __init__(self, url: str, token: str | TokenFile | None, certificates: Certificates) -> None:
-        parts = _split(text(url, "an endpoint").strip())
+        parts = _parse(text(url, "an endpoint").strip(), certificates)
         authority = parts.netloc.rpartition("@")[2]
         self.base_path = quote(parts.path.rstrip("/"), safe="/%")
         self.name = f"{parts.scheme}://{authority}{self.base_path}"
@@ -85,9 +90,22 @@ class Server:
         return connection
 
 
+def _parse(url: str, certificates: Certificates) -> SplitResult:
+    """With certificates, no endpoint is plain: the token would cross the network before a node could refuse it."""
+    if not certificates.demand_tls():
+        return _split(url if "://" in url else f"http://{url}")
+    if "://" not in url:
+        parts = _split(f"https://{url}")
+        return parts if parts.port else _split(parts._replace(netloc=f"{parts.netloc}:{_NODE_PORT}").geturl())
+    parts = _split(url)
+    if parts.scheme == "http":
+        raise ValueError("an endpoint with http:// would send plain text, but certificates are given: use https://")
+    return parts
+
+
 def _split(url: str) -> SplitResult:
     try:
-        parts = urlsplit(url if "://" in url else f"http://{url}")
+        parts = urlsplit(url)
         has_address = parts.hostname and parts.hostname.encode("idna") and parts.port != 0
         if has_address and parts.scheme in ("http", "https") and not re.search(r"[\s?#]", url):
             return parts
