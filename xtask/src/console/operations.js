@@ -130,7 +130,7 @@ step("shows the name and the id of a task of Celery", async () => {
   await api("DELETE", "/queues/celery/jobs/a");
 });
 
-step("creates, verifies and deletes a backup, and shows the archive", async () => {
+step("creates, verifies, downloads and deletes a backup, and shows the archive", async () => {
   await open("backups");
   await see("revision", ".facts");
   assert(/Proven to restore\d.* revision \d/.test(text(".facts")), "the last proven revision");
@@ -140,6 +140,18 @@ step("creates, verifies and deletes a backup, and shows the archive", async () =
   await press("Verify", name);
   await hear("is intact");
   await look("backups");
+  const { createObjectURL } = URL;
+  let saved;
+  URL.createObjectURL = (blob) => createObjectURL((saved = blob));
+  // The browser must not save the file.
+  HTMLAnchorElement.prototype.click = () => {};
+  await press("Download", name);
+  await until("the download", () => saved);
+  URL.createObjectURL = createObjectURL;
+  delete HTMLAnchorElement.prototype.click;
+  const { backup } = (await api("GET", "/backups")).backups.find((each) => each.name === name);
+  // `file_bytes` is the size of the plain content.
+  assert(backup.key_id && saved.size > backup.file_bytes, "the download is encrypted");
   await press("Delete", name);
   await agree("Delete");
   await hear("is deleted");

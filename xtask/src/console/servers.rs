@@ -73,6 +73,10 @@ impl Node {
             .env("CONCORD_ROOT_TOKEN", root)
             .env("CONCORD_AUDIT_ENABLED", "true")
             .env("CONCORD_BACKUP_DIR", dir.join("backups"))
+            .env(
+                "CONCORD_BACKUP_ENCRYPTION_KEY",
+                "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=",
+            )
             .env("CONCORD_BACKUP_CONTINUOUS", "true");
         let process = Process::spawn(&mut command, Stdio::piped(), Stdio::null());
         let mut process = process.map_err(|e| format!("cannot run {}: {e}", program.display()))?;

@@ -128,7 +128,9 @@ pub(crate) async fn now(app: App, Query(params, ..): Query<StreamParams>) -> Api
     Ok(named(answer, &name))
 }
 
-/// Downloads a backup.
+/// Downloads a backup as it is stored.
+///
+/// An encrypted backup stays encrypted, and is valid only under its name.
 #[utoipa::path(
     get, path = "/api/v1/backups/{name}", tag = "backups",
     params(("name" = String, Path, description = "The backup's name")),
@@ -139,7 +141,9 @@ pub(crate) async fn fetch(app: App, PathBackup(name): PathBackup, _: NoQuery) ->
     let file = app.concord.backups().open(&name).await?;
     let revision = file.header().revision;
     let turn = room::export()?;
-    let bytes = blocking(move || file.bytes()).await?.map_err(Error::from)?;
+    let bytes = blocking(move || file.stored_bytes())
+        .await?
+        .map_err(Error::from)?;
     let pieces = stream::unfold((bytes, 0_u64, turn), |(bytes, offset, turn)| async move {
         let piece = piece(bytes.clone(), offset).await.transpose()?;
         let end = piece

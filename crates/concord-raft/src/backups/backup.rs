@@ -254,13 +254,26 @@ impl BackupFile {
         })
     }
 
+    /// Returns the bytes of the backup as they are stored, so an encrypted backup stays encrypted.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StorageError::Io`].
+    pub fn stored_bytes(&self) -> Result<BackupBytes, StorageError> {
+        let bytes = self.source.open_stored()?;
+        Ok(BackupBytes {
+            path: self.path().to_path_buf(),
+            bytes: Arc::from(bytes),
+        })
+    }
+
     fn read(&self) -> Result<BlockReader, StorageError> {
         let bytes = self.source.open()?;
         BlockReader::over(bytes, self.path(), header::KIND).map(|(_, reader)| reader)
     }
 }
 
-/// An open backup as plain bytes: see [`BackupFile::bytes`].
+/// An open backup: see [`BackupFile::bytes`] and [`BackupFile::stored_bytes`].
 #[derive(Clone, Debug)]
 pub struct BackupBytes {
     path: PathBuf,

@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use concord_kv::setup::Setup;
+use concord_remote::http::Request;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -108,6 +109,10 @@ async fn every_command_that_reads_a_backup_takes_the_key() {
     let (name, download) = (create(node), within(&dir, "download.backup"));
     let (stored, config) = (format!("{place}/{name}"), format!("{data}.toml"));
     ok(node, &["backup", "create", "--to", &download, FLAG, &key]);
+    // The console downloads with this request.
+    let fetch = Request::get(format!("/api/v1/backups/{name}"));
+    let fetched = node.client().send(&fetch).await.unwrap().body;
+    assert_eq!(fetched, fs::read(&stored).unwrap());
     fails(node, &["backup", "create", FLAG, &key], 2, "--to");
     assert!(ok(node, &["backup", "list"]).contains("readable"));
     health_says(node, "a replay proved").await;

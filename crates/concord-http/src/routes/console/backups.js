@@ -31,7 +31,7 @@ function cells({ name, backup, damage }) {
   const save = async () => download(name, await (await send("GET", path)).blob());
   const actions = row(backup && [button("Verify", verify), button("Download", save)], button("Delete", remove, { class: "danger" }));
   if (!backup) return [badge("damaged", "bad"), [code(name), h("small", {}, sentence(damage))], "", "", "", actions];
-  return [past(backup.created_at), [code(name), backup.key_id && h("small", {}, `encrypted with the key ${backup.key_id}; a download is plain`)], dim(backup.revision), number(backup.counts.keys ?? 0), bytes(backup.file_bytes), actions];
+  return [past(backup.created_at), [code(name), backup.key_id && h("small", {}, `encrypted with the key ${backup.key_id}`)], dim(backup.revision), number(backup.counts.keys ?? 0), bytes(backup.file_bytes), actions];
 }
 
 function showArchive(archive) {

@@ -191,6 +191,14 @@ pub trait BackupSource: Debug + Send + Sync + 'static {
     ///
     /// Returns [`StorageError::Io`], also if the file does not exist.
     fn open(&self) -> Result<Box<dyn ReadAt>, StorageError>;
+    /// Opens the backup without decrypting it.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StorageError::Io`], also if the file does not exist.
+    fn open_stored(&self) -> Result<Box<dyn ReadAt>, StorageError> {
+        self.open()
+    }
     /// Forgets cached bytes, so that the next read reaches the storage. It is a hint.
     fn drop_cached(&self) {}
 }

@@ -100,6 +100,10 @@ impl BackupSource for Source {
             None => Ok(file),
         }
     }
+
+    fn open_stored(&self) -> Result<Box<dyn ReadAt>, StorageError> {
+        self.stored.open_stored()
+    }
 }
 
 /// An open encrypted file. It keeps one chunk in memory.
