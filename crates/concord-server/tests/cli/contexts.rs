@@ -147,3 +147,32 @@ fn contexts_that_cannot_be_used_are_refused_with_file_and_line() {
         stderr(&none)
     );
 }
+
+#[tokio::test]
+async fn a_command_with_endpoints_needs_no_home_directory() {
+    let cluster = Cluster::start(1).await;
+    let address = cluster.nodes[0].http.to_string();
+    let here = tempfile::tempdir().unwrap();
+    // Permissions do not stop root, but no user can enter a link to itself.
+    let closed = here.path().join("closed");
+    std::os::unix::fs::symlink(&closed, &closed).unwrap();
+    let at_home = |home: &Path, words: &[&str]| {
+        let mut command = concord();
+        command
+            .env_remove("CONCORD_CONTEXTS")
+            .env_remove("XDG_CONFIG_HOME");
+        command.env("HOME", home).args(words).output().unwrap()
+    };
+    let is_unreadable = |output: Output| !output.status.success() && stderr(&output).contains("cannot read");
+    let put = ["put", "k", "v", "--endpoints", address.as_str()];
+    for home in [closed.as_path(), Path::new("/dev/null")] {
+        let output = at_home(home, &put);
+        assert!(output.status.success(), "{}", stderr(&output));
+        assert!(is_unreadable(at_home(home, &["context", "list"])));
+        let named = [&put[..], &["--context", "prod"]].concat();
+        assert!(is_unreadable(at_home(home, &named)));
+    }
+    assert!(is_unreadable(run(&closed.join("contexts.toml"), &put, &[])));
+    std::fs::create_dir_all(here.path().join(".config/concord/contexts.toml")).unwrap();
+    assert!(!at_home(here.path(), &put).status.success());
+}

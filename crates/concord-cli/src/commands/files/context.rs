@@ -80,7 +80,13 @@ pub(crate) fn fill(
         };
     };
     // Without endpoints, the command would go to the default one in place of the intended cluster.
-    file.is_required &= wanted.is_some() || !is_said("endpoints");
+    let needs_context = wanted.is_some() || !is_said("endpoints");
+    // A service often inherits the home directory of another user, and cannot enter it. A file that it can see must be
+    // readable, because its current context may have the certificates that turn TLS on.
+    if !needs_context && !file.is_required && !file.path.exists() {
+        return Ok(());
+    }
+    file.is_required &= needs_context;
     let mut contexts = file.read()?;
     let Some(name) = wanted
         .map(str::to_owned)
