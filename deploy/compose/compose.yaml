@@ -6,6 +6,11 @@
 #   docker run --rm concord token generate > deploy/compose/root-token
 #   docker compose -f deploy/compose/compose.yaml up --detach --wait
 #   concord --endpoints 127.0.0.1:4001 --token-file deploy/compose/root-token members
+#   echo CONCORD_CLUSTER_ALLOW_NEW=false > deploy/compose/.env
+#   docker compose -f deploy/compose/compose.yaml up --detach --wait      # restarts all nodes with that setting
+#
+# Set CONCORD_CLUSTER_ALLOW_NEW to false once the cluster exists, as the line with `.env` does. Otherwise the nodes form
+# an empty cluster after the loss of all volumes. All files in this folder read `.env`, so remove it for a new cluster.
 #
 # A node whose volume is damaged or removed gets its data from the other two, and keeps its id.
 
@@ -15,11 +20,14 @@ x-node: &node
   image: concord
   # The first service builds it.
   pull_policy: never
-  restart: on-failure
+  # With `on-failure`, the nodes would stay down after a reboot.
+  restart: unless-stopped
   stop_grace_period: 30s
   secrets: [cluster-secret, root-token]
 
 x-settings: &settings
+  # Only if it is set: `true` would allow an empty cluster also beside backups.
+  CONCORD_CLUSTER_ALLOW_NEW:
   CONCORD_PEERS_LISTEN: 0.0.0.0:4100
   CONCORD_PEERS_SEEDS: concord-1:4100,concord-2:4100,concord-3:4100
   CONCORD_PEERS_SECRET_FILE: /run/secrets/cluster-secret
@@ -51,12 +59,14 @@ services:
 
   prometheus:
     image: prom/prometheus:v3.5.0
+    restart: unless-stopped
     configs:
       - { source: scrape, target: /etc/prometheus/prometheus.yml }
     volumes: ["../prometheus/concord.rules.yml:/etc/prometheus/concord.rules.yml:ro"]
     ports: ["127.0.0.1:9090:9090"]
   grafana:
     image: grafana/grafana:12.1.0
+    restart: unless-stopped
     environment: { GF_AUTH_ANONYMOUS_ENABLED: "true", GF_AUTH_ANONYMOUS_ORG_ROLE: Admin }
     configs:
       - { source: datasource, target: /etc/grafana/provisioning/datasources/concord.yaml }

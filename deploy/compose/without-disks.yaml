@@ -61,7 +61,8 @@ services:
       replicas: 3
       # The store holds about a third of it.
       resources: { limits: { memory: 512M } }
-    restart: on-failure
+    # With `on-failure`, the nodes would stay down after a reboot.
+    restart: unless-stopped
     stop_grace_period: 30s
     secrets: [cluster-secret, root-token]
 

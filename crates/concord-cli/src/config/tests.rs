@@ -644,6 +644,21 @@ fn the_files_of_a_deployment_name_settings_that_exist() {
 }
 
 #[test]
+fn each_compose_file_survives_a_reboot_and_passes_allow_new_on() {
+    for file in [
+        include_str!("../../../../deploy/compose/compose.yaml"),
+        include_str!("../../../../deploy/compose/scale.yaml"),
+        include_str!("../../../../deploy/compose/without-disks.yaml"),
+    ] {
+        let lines: Vec<&str> = file.lines().map(str::trim).collect();
+        let images = lines.iter().filter(|line| line.starts_with("image: "));
+        let restarts = lines.iter().filter(|line| **line == "restart: unless-stopped");
+        assert_eq!(images.count(), restarts.count(), "{file}");
+        assert!(lines.contains(&"CONCORD_CLUSTER_ALLOW_NEW:"), "{file}");
+    }
+}
+
+#[test]
 fn the_memory_in_flight_can_be_set_for_the_etcd_port_alone() {
     let loaded =
         load("etcd.listen = '127.0.0.1:1'\n[http]\nenabled = false\nin_flight_bytes_max = '256MiB'\n");
