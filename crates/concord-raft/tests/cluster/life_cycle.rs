@@ -295,7 +295,7 @@ async fn two_of_five_voters_return_with_new_disks_at_once() {
 #[tokio::test(start_paused = true)]
 async fn of_two_clusters_of_one_the_smaller_waits_until_an_operator_chooses() {
     let mut site = Site::new(Mode::Seeds, 3);
-    for n in [0, 1, 1] {
+    for n in [1, 1, 0] {
         run_alone(&mut site, n, true).await;
     }
     for n in 0..3 {

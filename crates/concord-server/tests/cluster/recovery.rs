@@ -174,7 +174,7 @@ async fn neither_entries_of_nodes_nor_a_missing_archive_prevent_a_recovery() {
     };
     let parts = || BTreeSet::from_iter(files().flatten().map(|entry| entry.unwrap().file_name()));
     let before = parts();
-    let compact = async || succeeded(run(cluster.node(1), &["compact", "2"])).ok();
+    let compact = async || succeeded(run(cluster.node(1), &["cluster", "compact", "2"])).ok();
     eventually("a compaction", compact).await;
     eventually("a further part", async || (parts() != before).then_some(())).await;
     lose_the_others(&mut cluster);

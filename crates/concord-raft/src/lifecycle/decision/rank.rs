@@ -45,7 +45,8 @@ struct Relation {
     can_choose: bool,
 }
 
-/// The part of a cluster in a stalemate: both have writes, and only its revision speaks for the younger one. Both stop.
+/// The part of a cluster in a stalemate: both have writes of their own, and only its revision speaks for the younger one.
+/// Both stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stalemate {
     Older,
@@ -86,7 +87,10 @@ fn yields(own: &History, other: &History, relation: Relation) -> bool {
 /// with the data, so that revision must not decide.
 fn stalemate(own: &History, other: &History, relation: Relation) -> Option<Stalemate> {
     let is_contender = |one: &History, two: &History| {
-        one.has_writes && one.has_quorum && one.may_stop_for(two, relation) && !one.replaces(two, relation)
+        one.has_own_writes
+            && one.has_quorum
+            && one.may_stop_for(two, relation)
+            && !one.replaces(two, relation)
     };
     if !relation.can_choose || !is_contender(own, other) || !is_contender(other, own) {
         return None;
@@ -94,16 +98,23 @@ fn stalemate(own: &History, other: &History, relation: Relation) -> Option<Stale
     let ours = own.rank(other, relation);
     let theirs = other.rank(own, relation);
     // One of the cases before the revision decides.
-    if own.has_own_writes != other.has_own_writes
-        || ours.is_no_copy != theirs.is_no_copy
-        || ours.sibling_id != theirs.sibling_id
-    {
+    if ours.is_no_copy != theirs.is_no_copy || ours.sibling_id != theirs.sibling_id {
         return None;
     }
-    match (ours.age, ours.id) > (theirs.age, theirs.id) {
-        true => (own.written <= other.written).then_some(Stalemate::Older),
-        false => (other.written <= own.written).then_some(Stalemate::Younger),
+    let is_older = (ours.age, ours.id) > (theirs.age, theirs.id);
+    let older_is_higher = match is_older {
+        true => own.written > other.written,
+        false => other.written > own.written,
+    };
+    // The clusters of one family have one age, so their ids give them their parts, but do not show which is older.
+    if older_is_higher && !relation.has_same_family {
+        return None;
     }
+    Some(if is_older {
+        Stalemate::Older
+    } else {
+        Stalemate::Younger
+    })
 }
 
 /// The order of two clusters that can both serve. The first field that differs decides, and the greater cluster continues.

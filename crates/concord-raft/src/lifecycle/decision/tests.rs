@@ -169,7 +169,7 @@ pub(super) fn member(id: u64, cluster_id: u128, revision: u64) -> Profile {
 
 /// I14, I5.
 #[test]
-fn of_two_sole_voters_exactly_one_serves_and_none_gives_up_writes() {
+fn of_two_sole_voters_at_most_one_serves_and_none_gives_up_writes() {
     let sole = |id: u64, bits: u8| Profile {
         members: 1,
         seeks_asker: true,
@@ -180,7 +180,8 @@ fn of_two_sole_voters_exactly_one_serves_and_none_gives_up_writes() {
         let nodes = [sole(1, bits), sole(2, bits >> 2)];
         let decisions = [0, 1].map(|n| decide(&inputs(&nodes[n], &nodes)));
         let serving = decisions.iter().filter(|decision| **decision == Decision::Serve);
-        assert_eq!(serving.count(), 1, "{bits}");
+        let is_stalemate = nodes.iter().all(|node| node.has_writes) && bits & 3 <= bits >> 2;
+        assert_eq!(serving.count(), usize::from(!is_stalemate), "{bits}");
         for (node, decision) in nodes.iter().zip(decisions) {
             assert!(!(node.has_writes && matches!(decision, Decision::Restart(_))));
         }

@@ -339,6 +339,7 @@ async fn a_line_names_each_changed_permission() {
     ];
     assert_eq!(told.len(), ends.len(), "{told:?}");
     for (told, end) in told.iter().zip(ends) {
+        let told = told.trim_start_matches("authentication: the cluster is protected; ");
         assert!(told.starts_with("token ") && told.ends_with(end), "{told}");
     }
     db.shutdown().await.unwrap();

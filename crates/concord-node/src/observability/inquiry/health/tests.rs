@@ -495,7 +495,7 @@ fn a_silent_member_may_have_the_subject_of_any_check() {
         // The node that asks knows the subjects of these.
         assert_eq!(
             absent.collect::<Vec<_>>(),
-            ["zones", "epoch", "queues", "settings"]
+            ["zones", "epoch", "queues", "access", "settings"]
         );
         for check in ["alarms", "archive", "audit", "encryption"] {
             let found = findings.iter().find(|found| found.check == check).unwrap();
