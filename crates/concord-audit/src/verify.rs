@@ -23,7 +23,7 @@ pub struct AuditHead {
 }
 
 /// A problem at one place in a log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditFinding {
     /// The number of the file, as in its name. 0: the problem concerns the whole log.
@@ -35,7 +35,7 @@ pub struct AuditFinding {
 }
 
 /// The result of verifying a log.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditReport {
     /// Whether the log is intact: there are no findings.

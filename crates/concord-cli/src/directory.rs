@@ -1,26 +1,23 @@
 //! `--dir` and `concord console`: commands for the data directory of a program, which need not serve HTTP.
 //!
-//! The command is a guest of that directory. What it would ask the routes of a server, it asks the same routes in its
-//! own process, which use the guest. Only the console opens a port. Where `concord serve` is the program, the command is
-//! a client of that server.
+//! The command is a guest of that directory. Only the console builds the routes, and opens a port. Where `concord serve` is the
+//! program, the command is a client of that server.
 
 mod opener;
 mod starter;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use concord_auth::{Permission, Permissions};
-use concord_http::{Gateway, GuestRoutes};
+use concord_http::Gateway;
 use concord_input::value::Origin;
 use concord_kv::config::AuditConfig;
 use concord_kv::interface::directory::{
     Opener, ProgramState, SettingsFile, Survey, accept_backup_folder, accept_move, survey,
 };
 use concord_kv::{Concord, Config, Secret};
-use concord_remote::http::Client;
-use futures::FutureExt as _;
 use zeroize::Zeroizing;
 
 pub(crate) use self::opener::opener_of;
@@ -31,8 +28,6 @@ use crate::os::Signals;
 use crate::output::{self, Out};
 use crate::{input, node_settings};
 
-/// How much longer the client of the routes waits than the guest behind them, whose error names the owner.
-const ROUTES_GRACE: Duration = Duration::from_secs(1);
 const OUT_OF_SIGHT: &str = "the program has crashed, or runs through another mount: only a process that may write the directory can tell";
 
 /// The guest of a command.
@@ -55,7 +50,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    async fn open(
+    pub(crate) async fn open(
         path: &Path,
         opener: Opener,
         timeout: Duration,
@@ -121,28 +116,6 @@ impl Directory {
                  directory, and encrypts only if that is encrypted already",
             );
         }
-    }
-
-    /// Opens the directory of a client command, and returns it with a client of its routes.
-    pub(crate) async fn with_client(
-        path: &Path,
-        opener: Opener,
-        args: &ClientArgs,
-    ) -> Result<(Self, Client), CliError> {
-        let directory = Self::open(path, opener, args.timeout, args.token_file.as_deref()).await?;
-        let db = directory.db.clone();
-        // Most commands use only the handle, and building the routes would take longer than their call.
-        let routes =
-            LazyLock::new(move || GuestRoutes::new(db).expect("the description of the routes is constant"));
-        let client = Client::in_process(args.timeout.saturating_add(ROUTES_GRACE), move |request| {
-            let routes = GuestRoutes::clone(&routes);
-            let answer = async move {
-                let response = routes.call::<reqwest::Body>(request.try_into()?).await;
-                Ok(response.map(reqwest::Body::wrap_stream).into())
-            };
-            answer.boxed()
-        })?;
-        Ok((directory, client))
     }
 
     /// Says why no program answers. `None` if one does.

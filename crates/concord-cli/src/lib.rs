@@ -1,7 +1,7 @@
 //! Internal to Concord: install `concord-server` to get the program `concord`. Implements its command line: a client of
 //! a running cluster, and tools for the files of a node.
 //!
-//! Most commands send HTTP requests to a running node (D-OPS-3). The exceptions are `context`, `cert`,
+//! Most commands ask a running node, or the store of a directory (D-OPS-3). The exceptions are `context`, `cert`,
 //! `audit` with files, and the commands that work on files: `recover`, `doctor`, `backup verify` and
 //! `backup restore`. This crate also reads the settings of a node, but does not run one: [`main`] returns `start`, `serve`
 //! and `etcd` to `concord-server`, as a [`NodeCommand`]. For commands, flags and exit codes see `docs/reference/cli.md`.
@@ -19,6 +19,7 @@ mod escape;
 mod outage;
 mod output;
 mod session;
+mod target;
 
 mod config;
 mod etcd;

@@ -5,14 +5,13 @@ use std::path::PathBuf;
 use concord_kv::Concord;
 use concord_kv::interface::directory::Opener;
 use concord_remote::Calls;
-use concord_remote::http::{Client, Request};
-use serde_json::Value;
 
 use crate::args::ClientArgs;
 use crate::credentials::{self, Variables};
 use crate::directory::Directory;
 use crate::error::CliError;
 use crate::output::Out;
+use crate::target::Target;
 
 /// Returns a handle for a second cluster. It never gets the credentials in the variables, which belong to the first.
 pub(crate) fn other_cluster(args: &ClientArgs) -> Result<Concord, CliError> {
@@ -26,7 +25,7 @@ pub(crate) struct Session {
     /// For data, recipes and access control.
     pub(crate) db: Concord,
     /// For single nodes, for the operation of the cluster, and for input that is the body of an HTTP request.
-    pub(crate) client: Client,
+    pub(crate) target: Target,
     pub(crate) out: Out,
     /// What both reach with `--dir`.
     pub(crate) directory: Option<Directory>,
@@ -36,42 +35,37 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) async fn new(args: &ClientArgs, opener: Opener) -> Result<Self, CliError> {
-        let (db, client, directory, token_file) = match &args.dir {
+        let (db, target, directory, token_file) = match &args.dir {
             Some(path) => {
-                let (directory, client) = Directory::with_client(path, opener, args).await?;
+                let directory =
+                    Directory::open(path, opener, args.timeout, args.token_file.as_deref()).await?;
+                let target = Target::Directory {
+                    db: directory.db.clone(),
+                    path: path.display().to_string(),
+                };
                 (
                     directory.db.clone(),
-                    client,
+                    target,
                     Some(directory),
                     args.token_file.clone(),
                 )
             }
             None => {
                 let (client, token_file) = credentials::client(args, Variables::Used)?;
-                (Calls::new(client.clone()).into(), client, None, token_file)
+                (
+                    Calls::new(client.clone()).into(),
+                    Target::Servers(client),
+                    None,
+                    token_file,
+                )
             }
         };
         Ok(Self {
             db,
-            client,
+            target,
             out: Out::new(args.output),
             directory,
             token_file,
         })
-    }
-
-    /// Reads all pages of a list of the HTTP interface.
-    pub(crate) async fn list(&self, path: &str, field: &str) -> Result<Vec<Value>, CliError> {
-        let (mut all, mut after) = (Vec::new(), None);
-        loop {
-            let request = Request::get(path).query("after", after.as_deref());
-            let answer: Value = self.client.send(&request).await?.data()?;
-            let page = answer.get(field).and_then(Value::as_array);
-            all.extend(page.into_iter().flatten().cloned());
-            match answer.get("next").and_then(Value::as_str) {
-                Some(next) => after = Some(next.to_owned()),
-                None => return Ok(all),
-            }
-        }
     }
 }

@@ -1,7 +1,11 @@
 //! Backups and restores.
 
-pub use concord_node::backup::{
-    AccessChanges, ArchiveStatus, BackupInfo, BackupStream, Backups, CleanedBackups, KeepBackups,
-    ListedBackup, RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup, RestoredPolicy, TokenChanges,
-    VerifiedBackup,
+pub use concord_auth::policy::TokenChanges;
+
+pub use crate::admin::backups::{
+    ArchiveStatus, BackupInfo, CleanedBackups, KeepBackups, ListedBackup, VerifiedBackup,
 };
+pub use crate::admin::restore::{
+    AccessChanges, RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup, RestoredPolicy,
+};
+pub use crate::concord::backups::{BackupStream, Backups};

@@ -10,10 +10,13 @@ pub use concord_node::Readiness;
 #[cfg(feature = "embedded")]
 pub use concord_node::certificates::CertificateStatus;
 #[cfg(feature = "embedded")]
-pub use concord_node::inquiry::health::{Health, HealthFinding, HealthLevel, MemberFigures};
-#[cfg(feature = "embedded")]
 pub use concord_raft::{
     EpochStatus, MemberStatus, NodeStatus, OtherCluster, Role, StopReason, TakeoverStatus,
+};
+
+pub use crate::admin::health::{Health, HealthFinding, HealthLevel, MemberFigures};
+pub use crate::admin::status::{
+    ClusterStatus, LogStatus, MachineStatus, MemberDetails, SizeStatus, StorageStatus, Voters,
 };
 
 /// A member of the cluster, as one node sees it.

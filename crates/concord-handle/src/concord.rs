@@ -60,6 +60,8 @@ mod serving;
 mod settings;
 
 pub mod access;
+pub(crate) mod admin;
+pub(crate) mod backups;
 mod clock;
 mod cluster;
 mod recovery;
@@ -141,7 +143,7 @@ use crate::error::Error;
 /// | search | [indexes](#indexes-that-a-program-requires), [queries](#queries) |
 /// | history | [changes](#recent-changes), [subscriptions](#subscriptions), [undo](#undo) |
 /// | start and stop | [a node](#an-embedded-node), [a shared directory](#a-shared-data-directory), [servers](#remote-servers), [shutdown](Concord::shutdown) |
-/// | administration | [tokens and roles](#tokens-and-roles), [members](#members-of-the-cluster), [recovery](#recovery-of-the-cluster), [tenants](#tenants), [audit log](#audit-log) |
+/// | administration | [tokens and roles](#tokens-and-roles), [members](#members-of-the-cluster), [status and health](#status-and-health), [backups](#backups), [recovery](#recovery-of-the-cluster), [tenants](#tenants), [audit log](#audit-log) |
 /// | work | [queues of jobs](#jobs), [the clock](#the-clock) |
 /// | coordination | [barriers](#barriers), [elections](#elections), [rate limiters](#rate-limiters), [services](#service-discovery), [read-write locks](#read-write-locks), [semaphores](#semaphores), [sequences](#sequences) |
 #[derive(Clone)]

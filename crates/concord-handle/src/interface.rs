@@ -40,6 +40,21 @@ pub use crate::concord::write_id::with_write_id;
 #[cfg(feature = "embedded")]
 pub use crate::concord::{Answered, answer_call, report};
 
+/// The operations of administration. `cluster`, `backup` and `audit` have the answers that applications get.
+#[doc(hidden)]
+pub mod admin {
+    pub use crate::admin::backups::{
+        BackupsAnswer, CleanUpBackups, CreateBackup, ListBackups, RemoveBackup, RemovedAnswer, VerifyBackup,
+    };
+    pub use crate::admin::health::CheckHealth;
+    pub use crate::admin::members::*;
+    pub use crate::admin::recovery::*;
+    pub use crate::admin::restore::{GetRestoreProgress, ProgressAnswer, RestoreBackup, RestoreParams};
+    pub use crate::admin::settings::*;
+    pub use crate::admin::status::{GetSize, GetStatus, GetVoters, ListMembers, MembersAnswer};
+    pub use crate::concord::admin::{Administration, Outcome, Reported};
+}
+
 /// What the command line needs to open the data directory of a program.
 #[cfg(feature = "embedded")]
 #[doc(hidden)]

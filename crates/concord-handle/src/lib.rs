@@ -13,6 +13,7 @@
 
 mod everyday;
 
+mod admin;
 mod answer;
 mod concord;
 pub mod error;
@@ -44,9 +45,7 @@ pub mod recovery;
 pub mod setup;
 pub mod table;
 
-#[cfg(feature = "embedded")]
 pub mod audit;
-#[cfg(feature = "embedded")]
 pub mod backup;
 #[cfg(feature = "embedded")]
 mod commit;

@@ -8,6 +8,7 @@ pub use crate::respond::error::details_of;
 pub use crate::respond::record::in_page;
 pub use crate::routes::access::bodies::{AccessBody, AclBody, BecauseBody, RoleBody, TokenBody, WhoamiBody};
 pub use crate::routes::access::{names as permission_names, permission, permissions};
+pub use crate::routes::audit::{AuditPageBody, AuditStatusBody, MissingLog};
 pub use crate::routes::bulk::PutRecord;
 pub use crate::routes::changes::{ChangesAnswer, DeletedAnswer};
 pub use crate::routes::hold::HolderBody;
@@ -20,6 +21,7 @@ pub use crate::routes::queues::jobs::{
 pub use crate::routes::queues::schedules::{SchedulesBody, delete_existing_schedule};
 pub use crate::routes::queues::{DeadJobsBody, PausedBody, QueuesBody};
 pub use crate::routes::registry::InstancesBody;
+pub use crate::routes::tenants::export::ExportFormat;
 pub use crate::routes::tenants::{CreatedTenantBody, TenantBody, UsageAnswer};
 pub use crate::routes::ttl::{HISTORY_PAGE_DEFAULT, HistoryAnswer};
 pub use crate::routes::undo::UndoAnswer;

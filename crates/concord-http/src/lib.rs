@@ -9,8 +9,8 @@
 //! Handlers only translate: they turn a request into an operation of the embedded handle, and its result into JSON.
 //! `docs/reference/http-api.md` lists the routes and statuses.
 //!
-//! `concord_remote::api` defines the requests and responses of the routes that the Rust client uses. All others, such as those
-//! for administration, are beside their handlers. [`json`] lists those that the command line prints.
+//! `concord_remote::api` defines the requests and responses of the routes that the Rust client uses. Those of administration
+//! are in `concord_kv::interface::admin`, and all others beside their handlers. [`json`] lists those that the command line prints.
 
 mod decode;
 mod stamps;
@@ -21,9 +21,12 @@ pub mod json;
 pub mod prometheus;
 mod respond;
 
+mod direct;
 mod routes;
 mod server;
 
+#[doc(hidden)]
+pub use self::direct::Direct;
 pub use self::routes::openapi_json;
 #[doc(hidden)]
 pub use self::server::gateway::{Gateway, GuestRoutes};

@@ -20,7 +20,6 @@ mod endpoint;
 mod error;
 mod exchange;
 mod follow;
-mod in_process;
 mod json;
 mod request;
 mod route;
@@ -70,8 +69,6 @@ pub struct Client {
     http: reqwest::Client,
     /// Creates another `http` with the same settings.
     build: Arc<dyn Fn() -> reqwest::Result<reqwest::Client> + Send + Sync>,
-    /// What answers instead of a server.
-    in_process: Option<in_process::Routes>,
     /// The same settings for the route of calls, which has its own connections.
     connector: connection::Connector,
     resolver: Resolver,
@@ -153,7 +150,6 @@ impl Client {
             proxies: Arc::new(credentials::take_users(&http, &mut endpoints)),
             http,
             build,
-            in_process: None,
             connector,
             resolver,
             credentials,

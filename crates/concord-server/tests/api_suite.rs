@@ -29,6 +29,7 @@ mod fencing;
 mod fuzz;
 mod gossip;
 mod guidance;
+mod handles;
 mod indexes;
 mod interfaces;
 mod jobs;

@@ -1,7 +1,6 @@
 //! Commands for operators of a running cluster.
 //!
-//! They use the HTTP routes and not the handle, because they concern single nodes, or must work with the servers of
-//! an earlier release during an upgrade.
+//! They give the typed requests of `concord_kv::interface::admin` to a `Target`, and print the answers.
 
 pub(crate) mod audit;
 pub(crate) mod backup;

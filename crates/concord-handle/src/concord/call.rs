@@ -2,7 +2,7 @@
 //!
 //! Each row of the table has the number of the call on the wire, its [`Kind`], its arguments, its answer, and what a
 //! node does for it. A number is never used again, and a row never changes after a release: other arguments, or another
-//! field in an answer, need a new row.
+//! field in an answer, need a new row. So a new operation off the hot path belongs to the table in `admin.rs`.
 //!
 //! Numbers 0 and 1 are [`WRITE`] and [`WATCH`]. A new write command needs no row. Calls 8, 11, 12, 70 and 91 were removed.
 //! Each row has its bytes in `call/released.txt`.
@@ -55,12 +55,13 @@ pub(super) const WATCH: u64 = 1;
 /// The number of the row `snapshot`.
 const SNAPSHOT: u64 = 66;
 
-/// The number of a report: its plan, then the report. It is sent like a row, but with the timeout of its plan.
-#[cfg(feature = "embedded")]
+/// The number of a numbered operation of administration: its plan, its number, then its fields.
 pub(super) const REPORT: u64 = 120;
 /// The number of a `get` that asks for a stamp: its plan, its key and its needs. It is no row, because no port answers it.
 #[cfg(feature = "embedded")]
 pub(super) const STAMPED_GET: u64 = 121;
+/// The number of a named operation of administration: its plan, its name, then its request as JSON.
+pub(super) const NAMED: u64 = 122;
 
 /// What a call does, which decides whether a remote handle may send it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

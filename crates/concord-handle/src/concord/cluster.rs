@@ -1,4 +1,4 @@
-//! Changes of the cluster: members, leadership, snapshots and the limit of the store.
+//! The status and the health of the cluster, and its changes: members, leadership, snapshots and the limit of the store.
 
 use std::time::Duration;
 
@@ -6,8 +6,35 @@ use concord_core::ids::{LogIndex, NodeId};
 use concord_core::view::StoreSize;
 
 use super::{Concord, by_backend, call};
+use crate::admin::health::{CheckHealth, Health};
+use crate::admin::status::{ClusterStatus, GetStatus};
 use crate::cluster::Member;
 use crate::error::Error;
+
+/// # Status and health
+impl Concord {
+    /// Returns the status of a node and its view of the cluster. It works without a quorum.
+    ///
+    /// A guest asks the owner of its directory, and a remote handle one of its servers. [`ClusterStatus::node_id`] says which
+    /// node has answered.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden` if the caller may not read the status.
+    pub async fn cluster_status(&self) -> Result<ClusterStatus, Error> {
+        self.administer(GetStatus).await
+    }
+
+    /// Makes a node ask all members, and check quorum, lag, memory, disks, certificates and backups. It works without a
+    /// quorum.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden` if the caller may not read the status.
+    pub async fn health(&self) -> Result<Health, Error> {
+        self.administer(CheckHealth).await
+    }
+}
 
 /// # Members of the cluster
 impl Concord {

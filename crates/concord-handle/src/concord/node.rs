@@ -1,4 +1,4 @@
-//! What concerns the node in this process: its start, addresses, status and backups.
+//! What concerns the node in this process: its start, addresses, status and metrics.
 //!
 //! On a remote handle most of these methods fail with `unsupported`, or return nothing. The hidden ones serve interfaces, which
 //! get their handle from a node.
@@ -13,10 +13,8 @@ use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_core::view::Statistics;
 use concord_node::authorizer::Caller;
-use concord_node::backup::Backups;
 use concord_node::certificates::CertificateStatus;
 use concord_node::config::{Config, Secret};
-use concord_node::inquiry::health::Health;
 use concord_node::interface::Running;
 use concord_node::prometheus::{self, Format};
 use concord_node::service::{AuthorizedView, Service};
@@ -58,11 +56,6 @@ impl Concord {
 
     fn served(&self) -> &LocalNode {
         self.node().expect("an interface gets its handle from a node")
-    }
-
-    /// Returns the interface to the backups of this node, in the directory or bucket of its configuration.
-    pub fn backups(&self) -> Backups<'_> {
-        Backups::of(self.node().ok())
     }
 
     /// Opens the data directory of `config`, recovers its data, and starts the node.
@@ -139,7 +132,7 @@ impl Concord {
         self.node().ok()?.running().gossip_address()
     }
 
-    /// Returns the state of this node and its view of the cluster.
+    /// Returns the state of this node and its view of the cluster. [`Concord::cluster_status`] works on every handle.
     ///
     /// # Errors
     ///
@@ -225,15 +218,6 @@ impl Concord {
             .ok()
             .and_then(|reason| reason.clone())
             .unwrap_or(StopReason::Shutdown))
-    }
-
-    /// Asks all members, and checks quorum, lag, memory, disks, certificates and backups. It works without a quorum.
-    ///
-    /// # Errors
-    ///
-    /// `forbidden` if the caller has no permission.
-    pub async fn health(&self) -> Result<Health, Error> {
-        Box::pin(self.node()?.health()).await
     }
 
     /// Changes the cluster secrets of this node while it runs. It proves `secret`, and accepts `second` too.

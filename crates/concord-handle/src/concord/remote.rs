@@ -330,15 +330,18 @@ impl Remote {
     }
 }
 
-/// Decodes an answer. If that fails, a write has probably been applied.
+/// Decodes an answer.
 pub(super) fn decode<T: Wire>(answer: &Bytes, effect: Effect) -> Result<T, Error> {
-    T::from_wire(answer).map_err(|error| {
-        let kind = match effect {
-            Effect::Reads => ErrorKind::Unsupported,
-            Effect::Writes | Effect::WritesOnce => ErrorKind::OutcomeUnknown,
-        };
-        Error::new(kind, format!("cannot read the answer of the server: {error}"))
-    })
+    T::from_wire(answer).map_err(|error| unreadable(&error, effect))
+}
+
+/// Returns the error for an answer that cannot be decoded. A write has probably been applied.
+pub(super) fn unreadable(error: &dyn std::fmt::Display, effect: Effect) -> Error {
+    let kind = match effect {
+        Effect::Reads => ErrorKind::Unsupported,
+        Effect::Writes | Effect::WritesOnce => ErrorKind::OutcomeUnknown,
+    };
+    Error::new(kind, format!("cannot read the answer of the server: {error}"))
 }
 
 #[cfg(test)]

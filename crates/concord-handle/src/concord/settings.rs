@@ -15,12 +15,7 @@ use crate::error::{Error, ErrorKind};
 
 impl Concord {
     /// Changes settings in one write. Returns all settings, and the revision of the write.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Concord::configure`].
-    #[doc(hidden)]
-    pub async fn change_settings(
+    pub(crate) async fn change_settings(
         &self,
         change: SettingsChange,
         idempotency_key: Option<&[u8]>,

@@ -17,8 +17,8 @@ use crate::extract::idempotency::IdempotencyHeader;
 use crate::prometheus::HttpStats;
 use crate::respond::answer::{ok, unversioned};
 use crate::respond::error::{ApiError, ApiResult};
+use concord_kv::interface::admin::Administration;
 use concord_kv::interface::clients::CommitOptions;
-use concord_kv::interface::report::Report;
 use concord_kv::interface::{ReadPlan, unauthorized};
 use concord_kv::write::Write;
 use concord_kv::{Concord, ErrorKind, limits};
@@ -43,12 +43,18 @@ pub(crate) struct App {
 }
 
 impl App {
-    /// Answers with a report of the node, which may run in another process.
-    pub(crate) async fn report(&self, report: Report, params: Option<&ReadParams>) -> ApiResult {
-        let plan = params.map(|params| self.plan(params)).transpose()?;
-        match self.concord.report(report, plan).await? {
-            (data, Some(revision)) => ok(data, revision),
-            (data, None) => unversioned(data),
+    /// Performs an operation of administration, and answers with its JSON. The node may run in another process.
+    pub(crate) async fn administer(&self, request: impl Administration) -> ApiResult {
+        self.administer_with(request, self.plan(&ReadParams::default())?)
+            .await
+    }
+
+    /// Does the same with the plan of the request.
+    pub(crate) async fn administer_with(&self, request: impl Administration, plan: ReadPlan) -> ApiResult {
+        let outcome = request.run(&self.concord, plan).await?;
+        match outcome.revision {
+            Some(revision) => ok(outcome.answer, revision),
+            None => unversioned(outcome.answer),
         }
     }
 

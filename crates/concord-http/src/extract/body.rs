@@ -153,7 +153,7 @@ pub(crate) async fn read(body: Body, limit_bytes: usize) -> ApiResult<Bytes> {
     collected.unwrap_or_else(|_| Err(late(Error::new(ErrorKind::Timeout, "request body took too long"))))
 }
 
-fn too_large(limit_bytes: usize) -> ApiError {
+pub(crate) fn too_large(limit_bytes: usize) -> ApiError {
     ApiError::new(
         ErrorKind::ValueTooLarge,
         format!("request body is over {limit_bytes} bytes"),

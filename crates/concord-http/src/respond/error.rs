@@ -6,6 +6,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use concord_core::ids::Revision;
 use concord_core::reply::RequestPart;
+use concord_remote::ClientError;
 use concord_remote::api::{ErrorBody, ErrorDetails, ErrorPart};
 
 use crate::respond::answer::at_revision;
@@ -87,6 +88,24 @@ impl From<Error> for ApiError {
             error,
             status,
             advice,
+        }
+    }
+}
+
+impl From<ApiError> for ClientError {
+    fn from(
+        ApiError {
+            error,
+            status,
+            advice,
+        }: ApiError,
+    ) -> Self {
+        Self::Refused {
+            endpoint: String::new(),
+            status: status.as_u16(),
+            code: error.code().to_owned(),
+            message: error.message().to_owned(),
+            details: serde_json::to_value(ErrorDetails::of(&error, advice)).unwrap_or_default(),
         }
     }
 }

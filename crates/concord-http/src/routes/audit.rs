@@ -113,37 +113,37 @@ enum First {
 }
 
 /// A page of lines.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = AuditPage)]
-pub(crate) struct AuditPageBody {
+pub struct AuditPageBody {
     /// The lines as they are in the file. `docs/reference/audit-format.md` describes their fields.
     #[schema(value_type = Vec<Object>)]
-    lines: Vec<Box<RawValue>>,
+    pub lines: Vec<Box<RawValue>>,
     /// The `cursor` of the next page. Null if there are no more lines. A page can be short without being the last,
     /// because a request reads at most a million lines.
-    next_cursor: Option<String>,
+    pub next_cursor: Option<String>,
     /// With `nodes=all`: the members whose lines are missing.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    missing: Option<Vec<MissingLog>>,
+    pub missing: Option<Vec<MissingLog>>,
     /// The reasons why requests that match may be missing from this page, such as a removed file. Absent if there is none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
-    warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// With `key` or `prefix`: the positions in `lines`, from 0, of the requests that may have read such a key. These are
     /// downloads of backups, lookups, reads of ranges, and watches that were open in the period. Absent if there is none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
-    possible_readers: Vec<usize>,
+    pub possible_readers: Vec<usize>,
 }
 
 /// A member whose audit log was not searched.
-#[derive(Debug, Serialize, ToSchema)]
-struct MissingLog {
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct MissingLog {
     /// The id of the member.
-    node_id: u64,
+    pub node_id: u64,
     /// Why its log was not searched.
-    reason: String,
+    pub reason: String,
 }
 
 /// Finds lines in the audit log of this node, or of all members.
@@ -263,27 +263,27 @@ pub(crate) async fn verify(app: App, _: NoQuery) -> ApiResult {
 }
 
 /// The state of an audit log.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = AuditStatus)]
-pub(crate) struct AuditStatusBody {
+pub struct AuditStatusBody {
     /// Whether the audit log is on.
-    enabled: bool,
+    pub enabled: bool,
     /// The number of lines written since the node started.
-    lines: u64,
+    pub lines: u64,
     /// The size of these lines in bytes.
-    bytes: u64,
+    pub bytes: u64,
     /// The number of lines that were lost since the node started.
-    lost: u64,
+    pub lost: u64,
     /// Why the node cannot write lines at the moment. Null if it can.
-    failure: Option<String>,
+    pub failure: Option<String>,
     /// The number of the current file.
-    file: u64,
+    pub file: u64,
     /// The number of the last line.
-    last_seq: u64,
+    pub last_seq: u64,
     /// The hash of the last line. Store it elsewhere together with its number, to detect later changes to the log.
-    last_hash: String,
+    pub last_hash: String,
     /// The number of files that another program has deleted, moved or truncated since the node started.
-    missing_files: u64,
+    pub missing_files: u64,
 }
 
 impl From<AuditStatus> for AuditStatusBody {

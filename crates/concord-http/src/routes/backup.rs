@@ -12,7 +12,7 @@ use concord_remote::api::Consistency;
 use concord_remote::api::header::{BACKUP_KEY, NO_BACKUP_KEY};
 use futures::stream;
 use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
 use crate::extract::app::{App, consistency, segment};
 use crate::extract::body::{Json, MaybeJson};
@@ -22,8 +22,9 @@ use crate::respond::answer::with_body;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::Error;
-use concord_kv::interface::report::{
-    BackupBody, BackupsAnswer, CleanUpAnswer, RemovedAnswer, Report, VerifiedAnswer,
+use concord_kv::backup::{BackupInfo, CleanedBackups, VerifiedBackup};
+use concord_kv::interface::admin::{
+    BackupsAnswer, CleanUpBackups, CreateBackup, ListBackups, RemoveBackup, RemovedAnswer, VerifyBackup,
 };
 use concord_kv::interface::{blocking, room};
 
@@ -43,16 +44,6 @@ impl<S: Sync> FromRequestParts<S> for PathBackup {
 }
 
 /// The consistency of a new backup.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CreateBody {
-    /// With `leader` (default) and `strong`, the backup contains every write that was acknowledged before. With
-    /// `eventual`, it contains the state of this node, and needs no quorum.
-    #[serde(default)]
-    consistency: Option<Consistency>,
-}
-
-/// The consistency of a new backup.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
@@ -62,38 +53,22 @@ pub(crate) struct StreamParams {
     consistency: Option<Consistency>,
 }
 
-/// The backups to keep. At least one limit is required. With both limits, a backup must satisfy both to stay.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CleanUpBody {
-    /// Keep only this number of the newest backups.
-    #[serde(default)]
-    keep_count: Option<usize>,
-    /// Keep only backups from this number of last days.
-    #[serde(default)]
-    keep_days: Option<u64>,
-    /// Only report which backups would be deleted.
-    #[serde(default)]
-    dry_run: bool,
-}
-
 /// Creates a backup in the backup directory or bucket of this node.
 ///
 /// It is a consistent snapshot of all replicated data.
 #[utoipa::path(
     post, path = "/api/v1/backups", tag = "backups",
-    request_body(content = CreateBody, description = "May be empty"),
+    request_body(content = CreateBackup, description = "May be empty"),
     responses(
-        (status = 200, description = "The backup was stored", body = crate::respond::answer::Ok<BackupBody>),
+        (status = 200, description = "The backup was stored", body = crate::respond::answer::Ok<BackupInfo>),
         WriteRefusals))]
 pub(crate) async fn create(
     app: App,
     _: NoQuery,
     _: Bare,
-    MaybeJson(body): MaybeJson<CreateBody>,
+    MaybeJson(body): MaybeJson<CreateBackup>,
 ) -> ApiResult {
-    app.report(Report::CreateBackup(consistency(body.consistency)), None)
-        .await
+    app.administer(body).await
 }
 
 /// Lists the backups in the backup directory or bucket of this node, and describes its continuous archive.
@@ -103,7 +78,7 @@ pub(crate) async fn create(
         (status = 200, description = "The backups", body = crate::respond::answer::Ok<BackupsAnswer>),
         ReadRefusals))]
 pub(crate) async fn list(app: App, _: NoQuery) -> ApiResult {
-    app.report(Report::Backups, None).await
+    app.administer(ListBackups).await
 }
 
 /// Streams a new backup without storing it on the node.
@@ -116,8 +91,10 @@ pub(crate) async fn list(app: App, _: NoQuery) -> ApiResult {
         (status = 200, description = "The backup", content_type = "application/octet-stream"),
         ReadRefusals))]
 pub(crate) async fn now(app: App, Query(params, ..): Query<StreamParams>) -> ApiResult {
-    let (name, revision, pieces) = app.concord.stream_backup(consistency(params.consistency)).await?;
-    let mut answer = with_body(Body::from_stream(pieces), octets(), revision);
+    let backups = app.concord.backups().consistency(consistency(params.consistency));
+    let made = backups.stream().await?;
+    let (name, revision) = (made.name.clone(), made.revision);
+    let mut answer = with_body(Body::from_stream(made.into_pieces()), octets(), revision);
     // A guest does not know the keys of its owner.
     if let Ok(node) = app.concord.node() {
         let key_id = node.service().backups().key_id();
@@ -165,10 +142,10 @@ async fn piece(bytes: BackupBytes, offset: u64) -> Result<Option<Bytes>, Error> 
     post, path = "/api/v1/backups/{name}/verify", tag = "backups",
     params(("name" = String, Path, description = "The backup's name")),
     responses(
-        (status = 200, description = "The backup is intact", body = crate::respond::answer::Ok<VerifiedAnswer>),
+        (status = 200, description = "The backup is intact", body = crate::respond::answer::Ok<VerifiedBackup>),
         ReadRefusals))]
 pub(crate) async fn verify(app: App, PathBackup(name): PathBackup, _: NoQuery) -> ApiResult {
-    app.report(Report::VerifyBackup(name), None).await
+    app.administer(VerifyBackup { name }).await
 }
 
 /// Deletes a backup.
@@ -179,24 +156,19 @@ pub(crate) async fn verify(app: App, PathBackup(name): PathBackup, _: NoQuery) -
         (status = 200, description = "The backup was deleted", body = crate::respond::answer::Ok<RemovedAnswer>),
         WriteRefusals))]
 pub(crate) async fn remove(app: App, PathBackup(name): PathBackup, _: NoQuery, _: Bare) -> ApiResult {
-    app.report(Report::RemoveBackup(name), None).await
+    app.administer(RemoveBackup { name }).await
 }
 
 /// Deletes old backups of this cluster.
 #[utoipa::path(
     post, path = "/api/v1/backups/cleanup", tag = "backups",
-    request_body = CleanUpBody,
+    request_body = CleanUpBackups,
     responses(
         (status = 200, description = "The deleted and the remaining backups",
-            body = crate::respond::answer::Ok<CleanUpAnswer>),
+            body = crate::respond::answer::Ok<CleanedBackups>),
         WriteRefusals))]
-pub(crate) async fn clean_up(app: App, _: NoQuery, _: Bare, Json(body): Json<CleanUpBody>) -> ApiResult {
-    let report = Report::CleanUpBackups {
-        count: body.keep_count,
-        days: body.keep_days,
-        dry_run: body.dry_run,
-    };
-    app.report(report, None).await
+pub(crate) async fn clean_up(app: App, _: NoQuery, _: Bare, Json(body): Json<CleanUpBackups>) -> ApiResult {
+    app.administer(body).await
 }
 
 const fn octets() -> HeaderValue {

@@ -1,6 +1,6 @@
 //! Lists of keys for people: in folders, or as the result of a search.
 
-use concord_kv::interface::report::{BrowseAnswer, BrowseRequest, Report};
+use concord_kv::interface::report::{BrowseAnswer, BrowseRequest};
 use concord_query::limits::{BROWSE_LIMIT_DEFAULT, BROWSE_LIMIT_MAX};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -46,5 +46,5 @@ pub(crate) async fn browse(app: App, Query(params, common, _): Query<BrowseParam
     request.search = params.search;
     request.in_values = params.in_values;
     request.cursor = params.cursor;
-    app.report(Report::Browse(request), Some(&common)).await
+    app.administer_with(request, app.plan(&common)?).await
 }

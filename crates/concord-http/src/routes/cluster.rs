@@ -1,9 +1,11 @@
 //! Requests for the status of the cluster and for its administration.
 
-use concord_core::ids::Revision;
-use concord_kv::interface::report::{MembersAnswer, Report, StatusAnswer};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use concord_kv::cluster::ClusterStatus;
+use concord_kv::interface::admin::{
+    AddMember, CompactAnswer, CompactHistory, GetStatus, ListMembers, MemberAnswer, MembersAnswer,
+    PromoteMember, RemoveMember, ReplaceMember, SnapshotAnswer, TransferAnswer, TransferLeadership,
+    WriteSnapshot,
+};
 
 use crate::extract::app::{App, PathMember};
 use crate::extract::body::{Json, MaybeJson};
@@ -17,10 +19,10 @@ use crate::routes::docs::{ReadRefusals, WriteRefusals};
 #[utoipa::path(
     get, path = "/api/v1/status", tag = "cluster",
     responses(
-        (status = 200, description = "The status, also of a node that is not ready", body = crate::respond::answer::Ok<StatusAnswer>),
+        (status = 200, description = "The status, also of a node that is not ready", body = crate::respond::answer::Ok<ClusterStatus>),
         ReadRefusals))]
 pub(crate) async fn status(app: App, _: NoQuery) -> ApiResult {
-    app.report(Report::Status, None).await
+    app.administer(GetStatus).await
 }
 
 /// Lists the members that this node knows.
@@ -30,34 +32,18 @@ pub(crate) async fn status(app: App, _: NoQuery) -> ApiResult {
         (status = 200, description = "The members", body = crate::respond::answer::Ok<MembersAnswer>),
         ReadRefusals))]
 pub(crate) async fn members(app: App, _: NoQuery) -> ApiResult {
-    app.report(Report::Members, None).await
-}
-
-/// A node to add.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct AddBody {
-    /// The `host:port` of the node's peer listener. The node must be running and must not belong to a cluster.
-    address: String,
-}
-
-/// A member.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct MemberAnswer {
-    /// The id of the member.
-    node_id: u64,
+    app.administer(ListMembers).await
 }
 
 /// Adds a node as a learner, which receives the log but does not vote.
 #[utoipa::path(
     post, path = "/api/v1/cluster/members", tag = "cluster",
-    request_body = AddBody,
+    request_body = AddMember,
     responses(
         (status = 200, description = "The node is a learner", body = crate::respond::answer::Ok<MemberAnswer>),
         WriteRefusals))]
-pub(crate) async fn add(app: App, _: NoQuery, _: Bare, Json(body): Json<AddBody>) -> ApiResult {
-    let node_id = app.concord.add_learner(body.address).await?.get();
-    unversioned(MemberAnswer { node_id })
+pub(crate) async fn add(app: App, _: NoQuery, _: Bare, Json(body): Json<AddMember>) -> ApiResult {
+    app.administer(body).await
 }
 
 /// Promotes a learner to a voter, once it has caught up.
@@ -68,8 +54,7 @@ pub(crate) async fn add(app: App, _: NoQuery, _: Bare, Json(body): Json<AddBody>
         (status = 200, description = "The member is a voter", body = crate::respond::answer::Ok<MemberAnswer>),
         WriteRefusals))]
 pub(crate) async fn promote(app: App, PathMember(node_id): PathMember, _: NoQuery, _: Bare) -> ApiResult {
-    app.concord.promote(node_id).await?;
-    unversioned(MemberAnswer { node_id })
+    app.administer(PromoteMember { node_id }).await
 }
 
 /// Removes a member, running or not. Its id is never used again.
@@ -80,8 +65,7 @@ pub(crate) async fn promote(app: App, PathMember(node_id): PathMember, _: NoQuer
         (status = 200, description = "The member was removed", body = crate::respond::answer::Ok<MemberAnswer>),
         WriteRefusals))]
 pub(crate) async fn remove(app: App, PathMember(node_id): PathMember, _: NoQuery, _: Bare) -> ApiResult {
-    app.concord.remove_member(node_id).await?;
-    unversioned(MemberAnswer { node_id })
+    app.administer(RemoveMember { node_id }).await
 }
 
 /// Removes the node that receives the request, which then stops. A standby gets its vote, if there is one.
@@ -96,19 +80,11 @@ pub(crate) async fn leave(app: App, _: NoQuery, _: Bare) -> ApiResult {
     unversioned(MemberAnswer { node_id })
 }
 
-/// The replacement of a member.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ReplaceBody {
-    /// The id of the learner that becomes a voter.
-    with: u64,
-}
-
 /// Replaces a member with a learner, which becomes a voter, in one change.
 #[utoipa::path(
     post, path = "/api/v1/cluster/members/{id}/replace", tag = "cluster",
     params(("id" = u64, Path, description = "The node id of the member to replace")),
-    request_body = ReplaceBody,
+    request_body = ReplaceMember,
     responses(
         (status = 200, description = "The learner has replaced the member",
             body = crate::respond::answer::Ok<MemberAnswer>),
@@ -118,32 +94,15 @@ pub(crate) async fn replace(
     PathMember(leaving): PathMember,
     _: NoQuery,
     _: Bare,
-    Json(body): Json<ReplaceBody>,
+    Json(body): Json<ReplaceMember>,
 ) -> ApiResult {
-    app.concord.replace_member(leaving, body.with).await?;
-    unversioned(MemberAnswer { node_id: body.with })
-}
-
-/// The target of a leadership transfer.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct TransferBody {
-    /// The id of a voter. If it is missing or null, the voter that has caught up most becomes the leader.
-    #[serde(default)]
-    to: Option<u64>,
-}
-
-/// The result of a leadership transfer.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct TransferAnswer {
-    /// The id of the leader. Null: not known yet.
-    leader: Option<u64>,
+    app.administer(ReplaceMember { leaving, ..body }).await
 }
 
 /// Transfers the leadership to another voter.
 #[utoipa::path(
     post, path = "/api/v1/cluster/transfer", tag = "cluster",
-    request_body(content = TransferBody, description = "May be empty"),
+    request_body(content = TransferLeadership, description = "May be empty"),
     responses(
         (status = 200, description = "Another node is the leader", body = crate::respond::answer::Ok<TransferAnswer>),
         WriteRefusals))]
@@ -151,28 +110,9 @@ pub(crate) async fn transfer(
     app: App,
     _: NoQuery,
     _: Bare,
-    MaybeJson(body): MaybeJson<TransferBody>,
+    MaybeJson(body): MaybeJson<TransferLeadership>,
 ) -> ApiResult {
-    app.concord.transfer_leadership(body.to).await?;
-    let leader = match body.to {
-        Some(chosen) => Some(chosen),
-        None => {
-            // The transfer is done, so a failed read is no refusal.
-            let members = app.concord.members().await.unwrap_or_default();
-            members
-                .iter()
-                .find(|member| member.leader)
-                .map(|member| member.node_id.get())
-        }
-    };
-    unversioned(TransferAnswer { leader })
-}
-
-/// A snapshot.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct SnapshotAnswer {
-    /// The log index of the last entry in the snapshot.
-    log_index: u64,
+    app.administer(body).await
 }
 
 /// Writes a snapshot of this node's current state.
@@ -182,30 +122,13 @@ pub(crate) struct SnapshotAnswer {
         (status = 200, description = "The snapshot is on disk", body = crate::respond::answer::Ok<SnapshotAnswer>),
         WriteRefusals))]
 pub(crate) async fn snapshot(app: App, _: NoQuery, _: Bare) -> ApiResult {
-    let log_index = app.concord.snapshot().await?.get();
-    unversioned(SnapshotAnswer { log_index })
-}
-
-/// The history to compact.
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CompactBody {
-    /// The oldest revision that stays readable. If it is missing or null, this is the current revision.
-    #[serde(default)]
-    revision: Option<u64>,
-}
-
-/// The result of a compaction.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CompactAnswer {
-    /// The oldest revision that is still readable.
-    compact_revision: u64,
+    app.administer(WriteSnapshot).await
 }
 
 /// Compacts the history.
 #[utoipa::path(
     post, path = "/api/v1/cluster/compact", tag = "cluster",
-    request_body(content = CompactBody, description = "May be empty"),
+    request_body(content = CompactHistory, description = "May be empty"),
     responses(
         (status = 200, description = "The older history was deleted",
             body = crate::respond::answer::Ok<CompactAnswer>),
@@ -214,17 +137,7 @@ pub(crate) async fn compact(
     app: App,
     _: NoQuery,
     _: Bare,
-    MaybeJson(body): MaybeJson<CompactBody>,
+    MaybeJson(body): MaybeJson<CompactHistory>,
 ) -> ApiResult {
-    let revision = body
-        .revision
-        .map_or_else(|| app.concord.revision(), Revision::new);
-    let compact_revision = match app.concord.compact(revision).await {
-        // Nothing was written since the last compaction.
-        Err(error) if body.revision.is_none() && error.kind() == concord_kv::ErrorKind::Compacted => revision,
-        compacted => compacted?,
-    };
-    unversioned(CompactAnswer {
-        compact_revision: compact_revision.get(),
-    })
+    app.administer(body).await
 }

@@ -11,7 +11,8 @@ use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::ReadRefusals;
 use concord_kv::ErrorKind;
-use concord_kv::interface::report::{ClusterHealth, Report};
+use concord_kv::cluster::Health;
+use concord_kv::interface::admin::CheckHealth;
 
 const PROBES: [&str; 4] = ["/health", "/ready", "/api/v1/health", "/api/v1/ready"];
 
@@ -82,7 +83,7 @@ fn alive(app: &App) -> ApiResult {
 }
 
 /// Other parameters are ignored, because probes add their own.
-async fn readiness(app: &App, uri: &Uri) -> ApiResult {
+pub(crate) async fn readiness(app: &App, uri: &Uri) -> ApiResult {
     let Ok(node) = app.concord.node() else {
         app.concord.wait_until_ready(std::time::Duration::ZERO).await?;
         return ok(ReadyAnswer { ready: true }, app.concord.revision());
@@ -115,8 +116,8 @@ async fn readiness(app: &App, uri: &Uri) -> ApiResult {
 #[utoipa::path(
     get, path = "/api/v1/cluster/health", tag = "cluster",
     responses(
-        (status = 200, description = "The findings, also without a quorum", body = crate::respond::answer::Ok<ClusterHealth>),
+        (status = 200, description = "The findings, also without a quorum", body = crate::respond::answer::Ok<Health>),
         ReadRefusals))]
 pub(crate) async fn cluster_health(app: App, _: NoQuery) -> ApiResult {
-    app.report(Report::Health, None).await
+    app.administer(CheckHealth).await
 }

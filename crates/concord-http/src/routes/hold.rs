@@ -29,7 +29,7 @@ use crate::routes::scan::limit;
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_kv::interface::recipes::{ClientKey, Held, Home, Kind, LockRequest, Place};
 pub(crate) use concord_kv::interface::report::NamesAnswer;
-use concord_kv::interface::report::{NameBody, Report};
+use concord_kv::interface::report::{ListHeld, NameBody};
 use concord_kv::interface::{ReadPlan, counted_once};
 use concord_kv::limits::{REQUEST_TIMEOUT_MAX, SCAN_PAGE_DEFAULT};
 use concord_kv::read::Page;
@@ -141,13 +141,13 @@ pub(crate) struct LineBody<'a> {
 #[into_params(parameter_in = Query)]
 pub(crate) struct NamesParams {
     /// Only names with this prefix. `ID#` selects the names of a tenant.
-    prefix: String,
+    pub(crate) prefix: String,
     /// The number of names on a page, 1 to 10,000. Default: 1,000.
-    limit: Option<u64>,
+    pub(crate) limit: Option<u64>,
     /// Continue after this name: the `next` of the page before.
-    after: Option<String>,
+    pub(crate) after: Option<String>,
     /// Also list the names of all tenants that the caller may read. For locks, also those of clients of etcd.
-    all: bool,
+    pub(crate) all: bool,
 }
 
 /// The header in the OpenAPI document.
@@ -286,12 +286,13 @@ pub(crate) async fn show(app: &App, kind: Kind, name: String, common: &ReadParam
 pub(crate) async fn names(app: &App, kind: Kind, params: NamesParams, common: &ReadParams) -> ApiResult {
     let limit = limit(params.limit, SCAN_PAGE_DEFAULT as u64, SCAN_PAGE_RECORDS_MAX)?;
     if params.all {
-        let report = Report::Held {
+        let request = ListHeld {
             is_election: kind == Kind::Election,
-            page: (params.prefix, params.after),
+            prefix: params.prefix,
+            after: params.after,
             limit,
         };
-        return app.report(report, Some(common)).await;
+        return app.administer_with(request, app.plan(common)?).await;
     }
     let plan = app.plan(common)?;
     let mut page = NamesPage {

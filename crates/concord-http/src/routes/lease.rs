@@ -20,7 +20,8 @@ use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::scan::limit;
-use concord_kv::interface::report::{HOLDERS_MAX, LeaseHolder};
+use concord_kv::interface::admin::Administration as _;
+use concord_kv::interface::report::{GetHolders, HOLDERS_MAX, LeaseHolder};
 use concord_kv::lease::{LeaseInfo, Leased};
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
 use concord_kv::{Answer, Error};
@@ -285,8 +286,10 @@ pub(crate) async fn list(app: App, Query(params, common, _): Query<ListParams, R
     let mut answer = ListAnswer::new(&found, limit);
     if params.with_holders {
         let leases = found.iter().map(|(lease, _)| lease.id).collect();
-        let holders = app.concord.lease_holders(leases, app.plan(&common)?).await?;
-        for (listed, holder) in answer.leases.iter_mut().zip(holders) {
+        let holders = GetHolders { leases }
+            .run(&app.concord, app.plan(&common)?)
+            .await?;
+        for (listed, holder) in answer.leases.iter_mut().zip(holders.answer) {
             listed.holder = holder;
         }
     }

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::http::StatusCode;
-use futures::{Stream, TryStreamExt as _};
-use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
 use crate::extract::app::App;
 use crate::extract::body::{Declared, MaybeJson, MediaType};
@@ -17,58 +15,13 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::backup::PathBackup;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::ErrorKind;
-use concord_kv::backup::{RestoreOptions, RestoredPolicy};
-use concord_kv::interface::report::{ProgressAnswer, Report, RestoredAnswer};
+use concord_kv::backup::RestoredBackup;
+use concord_kv::interface::admin::{GetRestoreProgress, ProgressAnswer, RestoreBackup, RestoreParams};
 
 /// The maximum pause of a client that sends a backup. After it, the upload fails.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// The number of bytes that are written at once.
 const PIECE_BYTES: usize = 256 << 10;
-
-/// The options of a restore.
-#[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams, ToSchema)]
-#[serde(deny_unknown_fields, default)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct RestoreParams {
-    /// Keep the current tokens, roles, tenants and quotas, also in a cluster without client writes, and also if a tenant
-    /// then gets the keys of another.
-    keep_policy: bool,
-    /// Replace the tokens, roles, tenants and quotas by those of the backup. Tokens that were revoked since become valid.
-    restore_policy: bool,
-    /// Accept a backup of another cluster.
-    other_cluster: bool,
-    /// Only report what the restore would do to tokens and tenants, and change nothing.
-    dry_run: bool,
-}
-
-impl RestoreParams {
-    fn options(self) -> ApiResult<RestoreOptions> {
-        let policy = match (self.keep_policy, self.restore_policy) {
-            (false, false) => RestoredPolicy::Unstated,
-            (true, false) => RestoredPolicy::Current,
-            (false, true) => RestoredPolicy::Backup,
-            (true, true) => {
-                return Err(ApiError::invalid_request(
-                    "give either `keep_policy` or `restore_policy`",
-                ));
-            }
-        };
-        Ok(RestoreOptions {
-            policy,
-            other_cluster: self.other_cluster,
-        })
-    }
-
-    fn report(self, name: String, is_upload: bool) -> ApiResult<Report> {
-        Ok(Report::Restore {
-            name,
-            is_upload,
-            policy: self.options()?.policy,
-            other_cluster: self.other_cluster,
-            dry_run: self.dry_run,
-        })
-    }
-}
 
 /// Restores a backup from the request body.
 ///
@@ -79,7 +32,7 @@ impl RestoreParams {
     params(RestoreParams),
     request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The backup, of any size"),
     responses(
-        (status = 200, description = "The backup was restored", body = crate::respond::answer::Ok<RestoredAnswer>),
+        (status = 200, description = "The backup was restored", body = crate::respond::answer::Ok<RestoredBackup>),
         WriteRefusals))]
 pub(crate) async fn receive(
     app: App,
@@ -89,31 +42,19 @@ pub(crate) async fn receive(
     body: Body,
 ) -> ApiResult {
     let options = params.options()?;
-    // Both ways check the permission first, so a caller without it learns nothing else.
-    if app.concord.node().is_err() {
-        let mut upload = app.concord.begin_upload().await?;
-        let mut pieces = Pieces::of(declared, body)?;
-        while let Some(piece) = pieces.next().await? {
-            upload.take(piece).await?;
-        }
-        let report = params.report(upload.name().to_owned(), true)?;
-        let (data, revision) = app.concord.report(report, None).await.map_err(of_upload)?;
-        return ok(data, revision.unwrap_or_else(|| app.concord.revision()));
-    }
-    let backups = app.concord.backups();
-    let mut arriving = backups.receive().await?;
-    let mut pieces = Pieces::of(declared, body)?;
-    while let Some(piece) = pieces.next().await? {
-        arriving.take(piece).await?;
-    }
-    let answer = if params.dry_run {
-        let plan = arriving.plan_restore(options).await.map_err(of_upload)?;
-        RestoredAnswer::planned(plan, app.concord.revision())
-    } else {
-        RestoredAnswer::done(arriving.restore(options).await.map_err(of_upload)?)
-    };
-    let revision = answer.revision();
-    ok(answer, revision)
+    // The first piece brings the error of a wrong content type. So a caller without the permission learns nothing else.
+    let pieces = stream::try_unfold(Pieces::of(declared, body), |pieces| async move {
+        let mut pieces = pieces?;
+        let piece = pieces.next().await?;
+        Ok::<_, ApiError>(piece.map(|piece| (piece, Ok(pieces))))
+    });
+    let restored = app
+        .concord
+        .restore_from(pieces.boxed(), options, params.dry_run)
+        .await;
+    let restored = restored.map_err(of_upload)?;
+    let revision = restored.revision;
+    ok(restored, revision)
 }
 
 /// An upload, in pieces that are worth a write. `None` after its end.
@@ -142,15 +83,13 @@ impl Pieces {
 }
 
 /// Damage in an upload is an error of the request.
-fn of_upload(error: concord_kv::Error) -> ApiError {
-    if error.kind() != ErrorKind::Corrupt {
-        return error.into();
+fn of_upload(error: ApiError) -> ApiError {
+    if error.error().kind() != ErrorKind::Corrupt {
+        return error;
     }
     let advice =
         "send a complete backup: `concord backup verify` checks the file. The cluster keeps its data";
-    ApiError::from(error)
-        .status(StatusCode::BAD_REQUEST)
-        .advice(advice)
+    error.status(StatusCode::BAD_REQUEST).advice(advice)
 }
 
 /// Returns the next piece of an upload, or `None` at its end.
@@ -175,7 +114,7 @@ async fn next_piece<E>(
     params(("name" = String, Path, description = "The backup's name")),
     request_body(content = RestoreParams, description = "May be empty"),
     responses(
-        (status = 200, description = "The backup was restored", body = crate::respond::answer::Ok<RestoredAnswer>),
+        (status = 200, description = "The backup was restored", body = crate::respond::answer::Ok<RestoredBackup>),
         WriteRefusals))]
 pub(crate) async fn restore(
     app: App,
@@ -184,7 +123,13 @@ pub(crate) async fn restore(
     _: AtMostOnce,
     MaybeJson(params): MaybeJson<RestoreParams>,
 ) -> ApiResult {
-    app.report(params.report(name, false)?, None).await
+    let request = RestoreBackup {
+        name,
+        is_upload: false,
+        options: params.options()?,
+        dry_run: params.dry_run,
+    };
+    app.administer(request).await
 }
 
 /// Returns the progress of the current restore.
@@ -194,7 +139,7 @@ pub(crate) async fn restore(
         (status = 200, description = "The progress of the restore", body = crate::respond::answer::Ok<ProgressAnswer>),
         ReadRefusals))]
 pub(crate) async fn progress(app: App, _: NoQuery) -> ApiResult {
-    app.report(Report::RestoreProgress, None).await
+    app.administer(GetRestoreProgress).await
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Requests for tenants, their quotas and their usage.
 
-mod export;
+pub(crate) mod export;
 mod limit;
 
 use serde::{Deserialize, Serialize};

@@ -1,14 +1,12 @@
 //! Requests for the number of voters.
 
-use concord_kv::interface::report::{Report, VotersAnswer};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use concord_kv::cluster::Voters;
+use concord_kv::interface::admin::{GetVoters, SetVoters};
 
 use crate::extract::app::App;
 use crate::extract::body::Json;
 use crate::extract::idempotency::Bare;
 use crate::extract::params::NoQuery;
-use crate::respond::answer::unversioned;
 use crate::respond::error::ApiResult;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 
@@ -16,30 +14,19 @@ use crate::routes::docs::{ReadRefusals, WriteRefusals};
 #[utoipa::path(
     get, path = "/api/v1/cluster/voters", tag = "cluster",
     responses(
-        (status = 200, description = "The voters", body = crate::respond::answer::Ok<VotersAnswer>),
+        (status = 200, description = "The voters", body = crate::respond::answer::Ok<Voters>),
         ReadRefusals))]
 pub(crate) async fn get_voters(app: App, _: NoQuery) -> ApiResult {
-    app.report(Report::Voters, None).await
-}
-
-/// The number of voters that the leader keeps.
-#[derive(Debug, Deserialize, Serialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct VotersBody {
-    /// 3, 5 or 7. Null: every member votes.
-    #[serde(deserialize_with = "Option::deserialize")]
-    #[schema(required)]
-    wanted: Option<u8>,
+    app.administer(GetVoters).await
 }
 
 /// Sets the number of voters. The leader changes the voters afterwards.
 #[utoipa::path(
     put, path = "/api/v1/cluster/voters", tag = "cluster",
-    request_body = VotersBody,
+    request_body = SetVoters,
     responses(
-        (status = 200, description = "The number is set", body = crate::respond::answer::Ok<VotersBody>),
+        (status = 200, description = "The number is set", body = crate::respond::answer::Ok<SetVoters>),
         WriteRefusals))]
-pub(crate) async fn set_voters(app: App, _: NoQuery, _: Bare, Json(body): Json<VotersBody>) -> ApiResult {
-    app.concord.set_voters(body.wanted).await?;
-    unversioned(body)
+pub(crate) async fn set_voters(app: App, _: NoQuery, _: Bare, Json(body): Json<SetVoters>) -> ApiResult {
+    app.administer(body).await
 }

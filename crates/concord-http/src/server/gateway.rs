@@ -1,4 +1,4 @@
-//! Serves the routes for a guest: to its own process without a socket, or with the console on loopback.
+//! Serves the routes and the console for a guest, on loopback.
 //!
 //! Every user of the machine can connect to loopback, and the guest has all permissions. So each request must show a
 //! random secret: as its token, or as the first segment of its path. A cookie would also go to other ports.
@@ -15,7 +15,7 @@ use axum::http::{Request, Uri};
 use axum::response::{IntoResponse as _, Response};
 use concord_kv::config::HttpConfig;
 use concord_kv::limits::HTTP_UNREAD_TIMEOUT;
-use concord_kv::{Concord, Error, ErrorKind};
+use concord_kv::{Concord, ErrorKind};
 use concord_listener::{Application, Client, Limits, Listener, Progress, lend};
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
@@ -48,6 +48,15 @@ const OF_NODE: [(&str, &str); 5] = [
 pub(super) fn advice_without_node(path: &str) -> Option<&'static str> {
     let found = OF_NODE.iter().find(|(route, _)| path.starts_with(route));
     found.map(|(_, advice)| *advice)
+}
+
+/// Returns the error for such a path.
+pub(crate) fn refusal_without_node(path: &str) -> Option<ApiError> {
+    let advice = advice_without_node(path)?;
+    Some(ApiError::new(
+        ErrorKind::Unsupported,
+        format!("{path:.60} is not available with --dir: {advice}"),
+    ))
 }
 
 /// A listener for a guest. Dropping it stops it.
@@ -115,12 +124,8 @@ impl GuestRoutes {
 
     async fn answer(&self, mut request: Request<Body>) -> Response {
         let (path, before) = (request.uri().path(), self.app.concord.revision());
-        if let Some(advice) = advice_without_node(path) {
-            let refusal = Error::new(
-                ErrorKind::Unsupported,
-                format!("{path:.60} is not available with --dir: {advice}"),
-            );
-            return stamped(ApiError::from(refusal).into_response(), before);
+        if let Some(refusal) = refusal_without_node(path) {
+            return stamped(refusal.into_response(), before);
         }
         request.extensions_mut().insert(Visitor {
             address: None,

@@ -52,8 +52,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backups of a node: see `Concord::backups`.
 #[derive(Debug)]
 pub struct Backups<'a> {
-    /// `None` for a handle without a node.
-    node: Option<&'a LocalNode>,
+    node: &'a LocalNode,
     consistency: ReadConsistency,
 }
 
@@ -132,16 +131,12 @@ pub struct CleanedBackups {
 }
 
 impl<'a> Backups<'a> {
-    /// Returns the backups of a node. Without one, all operations fail with `unsupported`.
-    pub const fn of(node: Option<&'a LocalNode>) -> Self {
+    /// Returns the backups of a node.
+    pub const fn of(node: &'a LocalNode) -> Self {
         Self {
             node,
             consistency: ReadConsistency::Leader,
         }
-    }
-
-    fn node(&self) -> Result<&'a LocalNode, Error> {
-        self.node.ok_or_else(Error::needs_node)
     }
 
     /// Sets the consistency level of new backups. By default, a backup contains every write that was acknowledged
@@ -168,11 +163,11 @@ impl<'a> Backups<'a> {
     pub async fn create_and_prune(&self) -> Result<(BackupInfo, Vec<String>), Error> {
         let began = Instant::now();
         let made = self.make().await;
-        Self::report(self.node()?, &made, began);
+        Self::report(self.node, &made, began);
         // The schedule and a program report their own errors. An error of a client must not reach only that client.
         if let Err(error) = &made
             && error.kind() == ErrorKind::BackupFailed
-            && !matches!(self.node()?.caller(), Caller::Embedder)
+            && !matches!(self.node.caller(), Caller::Embedder)
         {
             tracing::error!(%error, "a requested backup failed");
         }
@@ -181,7 +176,7 @@ impl<'a> Backups<'a> {
         if self.consistency == ReadConsistency::Eventual {
             return Ok((made, Vec::new()));
         }
-        let location = self.node()?.service().backups();
+        let location = self.node.service().backups();
         let keep = KeepBackups {
             count: location.keep_count,
             days: location.keep_days,
@@ -231,7 +226,7 @@ impl<'a> Backups<'a> {
     async fn make(&self) -> Result<BackupInfo, Error> {
         let (header, view) = self.cut(what("create", None)).await?;
         let backups = self.repository()?;
-        let service = self.node()?.service();
+        let service = self.node.service();
         let chunks = service.node().old_chunks("the backup", &view);
         drop(view);
         // Only one backup runs at a time, because each first removes the incomplete file of an interrupted one.
@@ -252,7 +247,7 @@ impl<'a> Backups<'a> {
     pub async fn stream(&self) -> Result<BackupStream, Error> {
         let (header, view) = self.cut(sent("create")).await?;
         let turn = room::export()?;
-        let memory = Some(self.node()?.service().old_view("the download of a backup", &view));
+        let memory = Some(self.node.service().old_view("the download of a backup", &view));
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         let streamed = header.clone();
         tokio::task::spawn_blocking(move || {
@@ -296,7 +291,7 @@ impl<'a> Backups<'a> {
             Ok(listed.into_iter().map(ListedBackup::from).collect())
         };
         let facts = what("list", None);
-        self.node()?.administer(AdminAction::Backup, facts, list).await
+        self.node.administer(AdminAction::Backup, facts, list).await
     }
 
     /// Returns the state of the continuous archive, or `None` if this node has none.
@@ -305,12 +300,12 @@ impl<'a> Backups<'a> {
     ///
     /// `forbidden`, if the caller may not list backups.
     pub async fn archive(&self) -> Result<Option<ArchiveStatus>, Error> {
-        let Some(past) = self.node()?.past() else {
+        let Some(past) = self.node.past() else {
             return Ok(None);
         };
         let status = async |_: Node<Store>| Ok(Some(past.status().await));
         let facts = what("list_archive", None);
-        self.node()?.administer(AdminAction::Backup, facts, status).await
+        self.node.administer(AdminAction::Backup, facts, status).await
     }
 
     /// Reads a backup completely and checks every byte.
@@ -332,7 +327,7 @@ impl<'a> Backups<'a> {
             .await?
         };
         let facts = what("verify", Some(name));
-        self.node()?.administer(AdminAction::Backup, facts, verify).await
+        self.node.administer(AdminAction::Backup, facts, verify).await
     }
 
     /// Deletes a backup.
@@ -346,7 +341,7 @@ impl<'a> Backups<'a> {
             Ok(blocking(move || backups.remove(&name)).await??)
         };
         let facts = what("remove", Some(name));
-        self.node()?.administer(AdminAction::Backup, facts, remove).await
+        self.node.administer(AdminAction::Backup, facts, remove).await
     }
 
     /// Deletes the backups of this cluster that `keep` does not retain. It never deletes the newest intact backup, a
@@ -360,7 +355,7 @@ impl<'a> Backups<'a> {
             keep_count: keep.count,
             keep_for: keep.days.map(|days| Millis::new(days.saturating_mul(DAY_MS))),
         };
-        let turn = self.node()?.service().backup_turn().await;
+        let turn = self.node.service().backup_turn().await;
         let clean = async |_: Node<Store>| {
             if keep == KeepBackups::default() {
                 return Err(Error::invalid_request(
@@ -375,7 +370,7 @@ impl<'a> Backups<'a> {
             Ok(blocking(clean_up).await??)
         };
         let facts = what("clean_up", None);
-        let cleaned = self.node()?.administer(AdminAction::Backup, facts, clean).await?;
+        let cleaned = self.node.administer(AdminAction::Backup, facts, clean).await?;
         let names = |names: Vec<BackupName>| names.iter().map(BackupName::to_string).collect();
         Ok(CleanedBackups {
             removed: names(cleaned.removed),
@@ -392,7 +387,7 @@ impl<'a> Backups<'a> {
             Ok(blocking(move || backups.open(&name)).await??)
         };
         let facts = what("download", Some(name));
-        self.node()?.administer(AdminAction::Backup, facts, open).await
+        self.node.administer(AdminAction::Backup, facts, open).await
     }
 
     /// Returns the location of a backup. The caller must already be authorized.
@@ -410,13 +405,13 @@ impl<'a> Backups<'a> {
     }
 
     fn repository(&self) -> Result<BackupRepository, Error> {
-        Ok(self.node()?.service().backups().repository.clone())
+        Ok(self.node.service().backups().repository.clone())
     }
 
     /// Returns the location for the schedule and the retention. Other clusters may use it, too, so both concern only
     /// the backups of this cluster.
     fn own(&self) -> Result<BackupRepository, Error> {
-        let cluster_id = self.node()?.service().node().status().cluster_id;
+        let cluster_id = self.node.service().node().status().cluster_id;
         let cluster_id = cluster_id.ok_or_else(outside)?;
         Ok(self.repository()?.of_cluster(cluster_id))
     }
@@ -424,8 +419,8 @@ impl<'a> Backups<'a> {
     /// Returns the view to back up and its header. The audit log records this step as the backup, because all data
     /// can leave the node with it.
     async fn cut(&self, facts: Facts) -> Result<(BackupHeader, ReadView), Error> {
-        let (consistency, timeout) = (self.consistency, self.node()?.request_timeout());
-        let local = self.node()?;
+        let (consistency, timeout) = (self.consistency, self.node.request_timeout());
+        let local = self.node;
         let service = local.service();
         let is_last_resort = consistency == ReadConsistency::Eventual && is_cut_off(service.node()).await;
         let (status, view) = if is_last_resort {

@@ -57,7 +57,7 @@ impl Client {
         let left = || deadline.saturating_duration_since(Instant::now());
         let credentials = self.prepare(endpoint, request, left()).await?;
         let request = request.build(&self.http, endpoint, None).headers(credentials);
-        let sent = tokio::time::timeout(left(), self.execute(request));
+        let sent = tokio::time::timeout(left(), request.send());
         let sent = sent.await.map_err(|_| ClientError::Unreachable {
             tried: vec![format!("{endpoint}: timed out")],
         })?;

@@ -186,7 +186,7 @@ impl Follow {
         let silent = |reason: &str| ClientError::Unreachable {
             tried: vec![format!("{endpoint}: {reason}")],
         };
-        let sent = tokio::time::timeout(patience, self.client.execute(request))
+        let sent = tokio::time::timeout(patience, request.send())
             .await
             .map_err(|_| silent("timed out"))?;
         let response = sent.map_err(|error| ClientError::transport(&endpoint, &error, Effect::Reads))?;

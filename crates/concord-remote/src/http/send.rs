@@ -59,7 +59,7 @@ impl Client {
                 .build(&self.http, endpoint, Some(left))
                 .headers(credentials)
                 .timeout(left);
-            let sent = self.execute(sent).await;
+            let sent = sent.send().await;
             let response =
                 sent.map_err(|error| ClientError::transport(endpoint, &error, request.effect()))?;
             receive(endpoint, response, request.effect(), request.takes_absence()).await

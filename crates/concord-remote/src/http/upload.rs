@@ -53,7 +53,7 @@ impl Client {
             .header(CONTENT_TYPE, "application/octet-stream")
             .body(body);
         let failed = |error| ClientError::transport(endpoint, &error, Effect::Writes);
-        let response = self.execute(request).await.map_err(failed)?;
+        let response = request.send().await.map_err(failed)?;
         receive(endpoint, response, Effect::Writes, false).await
     }
 }

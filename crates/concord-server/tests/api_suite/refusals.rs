@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use concord_kv::RemoteConfig;
 use concord_kv::access::{Permission, Permissions};
-use concord_kv::backup::{KeepBackups, RestoreOptions};
+use concord_kv::backup::RestoreOptions;
 use concord_kv::index::IndexCursor;
 use concord_kv::lease::LeaseId;
 use concord_kv::query::QueryCursor;
@@ -251,13 +251,11 @@ async fn what_needs_a_node_is_unsupported_or_empty_on_a_remote_handle() {
     let cluster = Cluster::start(1).await;
     let db = Concord::connect([cluster.url(0)]).unwrap();
     let (backups, audit, options) = (db.backups(), db.audit(), RestoreOptions::default());
-    let (keep, file) = (KeepBackups::default(), cluster.dir(0).join("missing"));
+    let file = cluster.dir(0).join("missing");
     check(&refused! {
         unsupported: async { db.node() }, async { db.status() }, async { db.statistics() }, db.metrics(),
-            async { db.certificates() }, async { db.watchers() }, async { audit.status() }, audit.query(),
-            audit.query().export(), audit.verify(), backups.create(), backups.stream(), backups.list(),
-            backups.verify("b"), backups.remove("b"), backups.open("b"), backups.clean_up(keep, true),
-            backups.restore("b", options), backups.restore_file(&file, options), backups.restore_progress();
+            async { db.certificates() }, async { db.watchers() }, async { audit.status() },
+            audit.query().export(), audit.verify(), backups.open("b"), backups.restore_file(&file, options);
     });
     let addresses = [
         db.http_address(),

@@ -1,10 +1,9 @@
 //! `concord tenant`: manages tenants, their quotas and their usage.
 
 use concord_core::error::Detail;
-use concord_http::json::{CreatedTenantBody, TenantBody, UsageAnswer};
+use concord_http::json::{CreatedTenantBody, ExportFormat as Format, TenantBody, UsageAnswer};
 use concord_kv::tenants::{CreateTenant, DeleteTenant, Limit, Quota, Tenant, TenantId, UpdateTenant};
 use concord_kv::{Concord, Error};
-use concord_remote::http::Request;
 use serde_json::json;
 
 use super::{all, changed, time};
@@ -16,7 +15,7 @@ use crate::session::Session;
 
 /// `concord tenant ...`
 pub(crate) async fn run(
-    Session { db, client, out, .. }: &mut Session,
+    Session { db, target, out, .. }: &mut Session,
     command: &TenantCommand,
 ) -> Result<(), CliError> {
     match command {
@@ -67,12 +66,11 @@ pub(crate) async fn run(
         }
         // The export has the counters of one node, in a format that the node writes.
         TenantCommand::Export { format, .. } => {
-            let export = |name| Request::get("/api/v1/usage").query("format", Some(name));
             match format {
                 // No name has control characters.
-                ExportFormat::Csv if !out.is_json() => out.bytes(&client.send(&export("csv")).await?.body),
+                ExportFormat::Csv if !out.is_json() => out.bytes(&target.usage(Format::Csv).await?),
                 ExportFormat::Csv | ExportFormat::Jsonl => {
-                    out.json_lines(&client.send(&export("jsonl")).await?.body)
+                    out.json_lines(&target.usage(Format::Jsonl).await?)
                 }
             }
         }

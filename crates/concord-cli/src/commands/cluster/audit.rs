@@ -7,8 +7,7 @@ use std::time::SystemTime;
 use concord_core::calendar;
 use concord_core::plural::counted;
 use concord_query::when;
-use serde::Deserialize;
-use serde_json::value::RawValue;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::args::{
@@ -18,13 +17,14 @@ use crate::error::CliError;
 use crate::output::{cell, plain};
 use crate::session::Session;
 use concord_audit::{
-    AuditHead, Filter, Moment, UNKNOWN_SECRET, is_gap_warning, is_key_warning, is_read_warning,
+    AuditHead, AuditReport, Filter, Moment, UNKNOWN_SECRET, is_gap_warning, is_key_warning, is_read_warning,
 };
+use concord_http::json::{AuditPageBody, AuditStatusBody};
 use concord_input::secret::{oddity, read_shared};
 use concord_input::value::{Origin, clean};
 use concord_kv::audit::{AuditCursor, AuditDirectory};
 use concord_kv::config::Secret;
-use concord_remote::http::{Answer, Request};
+use concord_remote::http::Request;
 
 const AUDIT: &str = "/api/v1/audit";
 
@@ -35,10 +35,6 @@ pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result
             "`{option}` needs the directory of the files: give DIR, or `--dir`"
         )));
     }
-    // Every node has its own log. Only a query and an export can search all of them, through any endpoint.
-    if !matches!(command, AuditCommand::Query(_) | AuditCommand::Export(_)) {
-        session.client = session.client.first_only();
-    }
     match command {
         AuditCommand::Query(args) => query(session, args).await,
         AuditCommand::Export(args) => match &args.place.dir {
@@ -46,36 +42,37 @@ pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result
             None => export(session, args).await,
         },
         AuditCommand::Verify(args) => verify(session, args).await,
-        AuditCommand::Status(_) => {
-            let answer: Value = session
-                .client
-                .send(&Request::get(format!("{AUDIT}/status")))
-                .await?
-                .data()?;
-            if session.out.is_json() {
-                return session.out.json(&answer);
-            }
-            let fields = [
-                "enabled",
-                "lines",
-                "bytes",
-                "lost",
-                "missing_files",
-                "failure",
-                "file",
-                "last_seq",
-                "last_hash",
-            ];
-            session
-                .out
-                .facts(fields.map(|field| (field, plain(answer.get(field)))))
-        }
+        AuditCommand::Status(_) => status(session).await,
     }
+}
+
+/// Reads from the node at the first endpoint, because every node has its own log.
+async fn of_first_node<T: DeserializeOwned>(session: &Session, path: &str) -> Result<T, CliError> {
+    let client = session.target.servers(path)?.first_only();
+    Ok(client.send(&Request::get(path)).await?.data()?)
+}
+
+async fn status(session: &mut Session) -> Result<(), CliError> {
+    let status: AuditStatusBody = of_first_node(session, "/api/v1/audit/status").await?;
+    if session.out.is_json() {
+        return session.out.body(&status);
+    }
+    session.out.facts([
+        ("enabled", status.enabled.to_string()),
+        ("lines", status.lines.to_string()),
+        ("bytes", status.bytes.to_string()),
+        ("lost", status.lost.to_string()),
+        ("missing_files", status.missing_files.to_string()),
+        ("failure", status.failure.unwrap_or_default()),
+        ("file", status.file.to_string()),
+        ("last_seq", status.last_seq.to_string()),
+        ("last_hash", status.last_hash),
+    ])
 }
 
 async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliError> {
     let mut omissions = Omissions::default();
-    let (lines, cursor, possible_readers) = match &args.place.dir {
+    let (lines, cursor, possible_readers): (Vec<Value>, _, _) = match &args.place.dir {
         Some(dir) => {
             let cursor = args.cursor.as_deref().map(str::parse::<AuditCursor>).transpose();
             let cursor = cursor.map_err(|error| CliError::Usage(error.to_string()))?;
@@ -92,24 +89,17 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
             (lines.collect(), cursor, page.possible_readers)
         }
         None => {
-            let answer = ask(session, args).await?;
-            let mut page: Page = answer.data()?;
-            let possible_readers = std::mem::take(&mut page.possible_readers);
-            omissions.add(session, page)?;
-            let mut answer: Value = answer.data()?;
+            let page = ask(session, args).await?;
+            omissions.add(session, &page)?;
             if session.out.is_json() {
-                session.out.json(&answer)?;
+                session.out.body(&page)?;
                 return omissions.check(session);
             }
-            let cursor = answer
-                .get("next_cursor")
-                .and_then(Value::as_str)
-                .map(str::to_owned);
-            let lines = answer
-                .get_mut("lines")
-                .and_then(Value::as_array_mut)
-                .map(std::mem::take);
-            (lines.unwrap_or_default(), cursor, possible_readers)
+            let lines = page
+                .lines
+                .iter()
+                .map(|line| serde_json::from_str(line.get()).unwrap_or_default());
+            (lines.collect(), page.next_cursor, page.possible_readers)
         }
     };
     if session.out.is_json() {
@@ -134,7 +124,7 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
 }
 
 /// Returns a page of running nodes.
-async fn ask(session: &Session, args: &AuditQueryArgs) -> Result<Answer, CliError> {
+async fn ask(session: &Session, args: &AuditQueryArgs) -> Result<AuditPageBody, CliError> {
     let request = filtered(Request::get(AUDIT), &args.filter)?
         .query("first", args.oldest.then_some("oldest"))
         .query("limit", Some(args.limit))
@@ -145,11 +135,12 @@ async fn ask(session: &Session, args: &AuditQueryArgs) -> Result<Answer, CliErro
 }
 
 /// Sends a search to the node at the first endpoint, or through any endpoint to all members.
-async fn search(session: &Session, request: Request, this_node: bool) -> Result<Answer, CliError> {
+async fn search(session: &Session, request: Request, this_node: bool) -> Result<AuditPageBody, CliError> {
+    let client = session.target.servers(AUDIT)?;
     if this_node {
-        return Ok(session.client.first_only().send(&request).await?);
+        return Ok(client.first_only().send(&request).await?.data()?);
     }
-    Ok(session.client.send(&request.query("nodes", Some("all"))).await?)
+    Ok(client.send(&request.query("nodes", Some("all"))).await?.data()?)
 }
 
 /// What the printed lines are known to lack.
@@ -166,13 +157,11 @@ struct Omissions {
 }
 
 impl Omissions {
-    fn add(&mut self, session: &mut Session, page: Page) -> Result<(), CliError> {
-        let members = page
-            .missing
-            .into_iter()
-            .map(|member| (member.node_id, member.reason));
-        self.members.extend(members);
-        self.warn(session, page.warnings)
+    fn add(&mut self, session: &mut Session, page: &AuditPageBody) -> Result<(), CliError> {
+        let members = page.missing.iter().flatten();
+        self.members
+            .extend(members.map(|member| (member.node_id, member.reason.clone())));
+        self.warn(session, page.warnings.clone())
     }
 
     /// Prints why the lines may lack requests that match.
@@ -272,26 +261,6 @@ fn about(line: &Value) -> String {
     one(line).or_else(metadata).unwrap_or_default()
 }
 
-/// One page of lines, with the exact bytes of the file.
-#[derive(Deserialize)]
-struct Page {
-    lines: Vec<Box<RawValue>>,
-    next_cursor: Option<String>,
-    #[serde(default)]
-    missing: Vec<Missing>,
-    #[serde(default)]
-    warnings: Vec<String>,
-    #[serde(default)]
-    possible_readers: Vec<usize>,
-}
-
-/// A member whose log was not searched.
-#[derive(Deserialize)]
-struct Missing {
-    node_id: u64,
-    reason: String,
-}
-
 /// Exports page by page, so that an interrupted answer costs only one page.
 async fn export(session: &mut Session, args: &AuditExportArgs) -> Result<(), CliError> {
     let request = filtered(Request::get(AUDIT), &args.filter)?
@@ -301,12 +270,12 @@ async fn export(session: &mut Session, args: &AuditExportArgs) -> Result<(), Cli
     let mut omissions = Omissions::default();
     loop {
         let asked = request.clone().query("cursor", cursor);
-        let mut page: Page = search(session, asked, args.this_node).await?.data()?;
+        let mut page = search(session, asked, args.this_node).await?;
         for line in &page.lines {
             session.out.json_lines(format!("{line}\n").as_bytes())?;
         }
         cursor = page.next_cursor.take();
-        omissions.add(session, page)?;
+        omissions.add(session, &page)?;
         if cursor.is_none() {
             return omissions.check(session);
         }
@@ -339,56 +308,43 @@ async fn verify(session: &mut Session, args: &AuditVerifyArgs) -> Result<(), Cli
         Some(dir) => {
             let noted: Result<Vec<AuditHead>, CliError> =
                 args.expect.iter().map(|text| noted(text)).collect();
-            let report = directory(dir, &args.secret_file)?
+            directory(dir, &args.secret_file)?
                 .verify(noted?, args.copy)
-                .map_err(|error| CliError::io(dir.display().to_string(), error))?;
-            serde_json::to_value(&report).unwrap_or_default()
+                .map_err(|error| CliError::io(dir.display().to_string(), error))?
         }
-        None => session
-            .client
-            .send(&Request::get(format!("{AUDIT}/verify")))
-            .await?
-            .data()?,
+        None => of_first_node(session, "/api/v1/audit/verify").await?,
     };
     if is_unchecked(&report) {
         return Err(unchecked(&args.secret_file));
     }
-    let is_intact = report.get("intact") == Some(&Value::Bool(true));
     if session.out.is_json() {
-        session.out.json(&report)?;
+        session.out.body(&report)?;
     } else {
-        let fields = [
-            "intact",
-            "files",
-            "lines",
-            "events",
-            "first_seq",
-            "last_seq",
-            "last_hash",
-            "lost",
-            "files_removed",
-            "torn_bytes",
-            "keyed",
-        ];
-        session
-            .out
-            .facts(fields.map(|field| (field, plain(report.get(field)))))?;
-        let findings = report.get("findings").and_then(Value::as_array);
-        for finding in findings.into_iter().flatten() {
-            let at = |field: &str| plain(finding.get(field));
-            session.out.line(format!(
-                "file {} line {}: {}",
-                at("file"),
-                at("line"),
-                cell(&at("problem"))
-            ))?;
+        session.out.facts([
+            ("intact", report.intact.to_string()),
+            ("files", report.files.to_string()),
+            ("lines", report.lines.to_string()),
+            ("events", report.events.to_string()),
+            ("first_seq", report.first_seq.to_string()),
+            ("last_seq", report.last_seq.to_string()),
+            ("last_hash", report.last_hash.clone()),
+            ("lost", report.lost.to_string()),
+            ("files_removed", report.files_removed.to_string()),
+            ("torn_bytes", report.torn_bytes.to_string()),
+            ("keyed", report.keyed.to_string()),
+        ])?;
+        for finding in &report.findings {
+            let problem = cell(&finding.problem);
+            session
+                .out
+                .line(format!("file {} line {}: {problem}", finding.file, finding.line))?;
         }
     }
     session.out.flush()?;
-    if is_intact {
+    if report.intact {
         return Ok(());
     }
-    let found = counted(plain(report.get("findings_total")), "finding");
+    let found = counted(report.findings_total, "finding");
     Err(CliError::Request {
         code: "corrupt",
         message: format!("the audit log was changed or damaged: {found}"),
@@ -396,13 +352,9 @@ async fn verify(session: &mut Session, args: &AuditVerifyArgs) -> Result<(), Cli
 }
 
 /// Returns whether the only problem is a missing secret.
-fn is_unchecked(report: &Value) -> bool {
-    let findings = report.get("findings").and_then(Value::as_array);
-    findings.is_some_and(|findings| {
-        let problems = findings.iter().map(|finding| finding.get("problem"));
-        let mut problems = problems.map(|problem| problem.and_then(Value::as_str).unwrap_or_default());
-        !findings.is_empty() && problems.all(|problem| problem.starts_with(UNKNOWN_SECRET))
-    })
+fn is_unchecked(report: &AuditReport) -> bool {
+    let mut findings = report.findings.iter();
+    !report.findings.is_empty() && findings.all(|finding| finding.problem.starts_with(UNKNOWN_SECRET))
 }
 
 /// Parses `SEQ:HASH`.

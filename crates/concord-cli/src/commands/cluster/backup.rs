@@ -4,17 +4,17 @@ mod archive;
 mod continuation;
 mod download;
 pub(crate) mod keys;
+mod list;
 mod place;
 mod restore;
 mod tokens;
 mod verify;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use concord_core::Store;
-use concord_core::ids::NodeId;
+use concord_core::ids::{NodeId, Revision, Timestamp};
 use concord_core::plural::counted;
 use concord_raft::StorageError;
 use concord_raft::backup::{BackupFile, BackupHeader, EncryptionKeys};
@@ -23,25 +23,25 @@ use concord_raft::os::{OsClock, OsDisk, OsEntropy};
 use concord_raft::ports::{Clock as _, Disk};
 use serde_json::{Value, json};
 
-use crate::args::{BackupCommand, CleanupArgs, CreateBackupArgs, LocalArgs, Output, RestoreArgs};
+use crate::args::{
+    BackupCommand, CleanupArgs, Consistency, CreateBackupArgs, LocalArgs, Output, RestoreArgs,
+};
 use crate::error::CliError;
 use crate::input::name_of;
 use crate::os::NewOwner;
 use crate::output::progress::Progress;
-use crate::output::{Out, moment, plain};
+use crate::output::{Out, or_empty};
 use crate::session::Session;
 use concord_kv::OpenError;
+use concord_kv::backup::BackupInfo;
+use concord_kv::interface::admin::{CleanUpBackups, CreateBackup};
 use concord_kv::interface::storage_in_words;
-use concord_kv::limits::REQUEST_TIMEOUT_MAX;
-use concord_remote::http::{Client, ClientError, Request};
-
-const BACKUPS: &str = "/api/v1/backups";
 
 /// Runs the commands that send requests to a cluster.
 pub(crate) async fn run(session: &mut Session, command: &BackupCommand) -> Result<(), CliError> {
     match command {
         BackupCommand::Create(args) => create(session, args).await,
-        BackupCommand::List(_) => list(session).await,
+        BackupCommand::List(_) => list::list(session).await,
         BackupCommand::Cleanup(args) => clean_up(session, args).await,
         BackupCommand::Restore(args) => restore::restore(session, args).await,
         BackupCommand::Verify { .. } | BackupCommand::Continue { .. } | BackupCommand::NewKey { .. } => {
@@ -83,42 +83,32 @@ pub(crate) fn run_here(command: &BackupCommand) -> Result<(), CliError> {
     }
 }
 
-/// Returns a client that waits for requests whose duration depends on the size of the store or of its backups. First checks
-/// with the usual timeout that a node answers at all.
-pub(super) async fn patient(client: &Client) -> Result<Client, ClientError> {
-    match client.send(&Request::get("/api/v1/health")).await {
-        Err(error @ ClientError::Unreachable { .. }) => Err(error),
-        // The request itself reports any other problem.
-        Ok(_) | Err(_) => Ok(client.with_timeout(client.timeout().max(REQUEST_TIMEOUT_MAX))),
-    }
-}
-
 async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), CliError> {
-    let consistency = args.consistency.map(|consistency| consistency.name());
-    let Some(to) = &args.to else {
-        check_encryption(session, args).await?;
-        let request = Request::post(BACKUPS).json(&json!({ "consistency": consistency }));
-        let made: Value = patient(&session.client).await?.send(&request).await?.data()?;
-        if session.out.is_json() {
-            return session.out.json(&made);
-        }
-        let name = plain(made.get("name"));
-        let (revision, bytes) = (plain(made.get("revision")), plain(made.get("file_bytes")));
-        let encryption = encryption_in(&made).map(|words| format!(", {words}"));
-        session.out.line(format!(
-            "{name}: revision {revision}, {bytes} bytes{}",
-            encryption.unwrap_or_default()
-        ))?;
-        // Scripts take the name of the new backup from standard output.
-        let mut removed = made
-            .get("removed")
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten();
-        return removed.try_for_each(|name| session.out.hint(&format!("{}  removed", plain(Some(name)))));
-    };
-    place::check_file(to)?;
-    download::to(session, args, to).await
+    if let Some(to) = &args.to {
+        place::check_file(to)?;
+        return download::to(session, args, to).await;
+    }
+    check_encryption(session, args).await?;
+    let consistency = args.consistency.unwrap_or(Consistency::Leader).into();
+    let made = session
+        .target
+        .patient()
+        .await?
+        .ask(CreateBackup { consistency })
+        .await?;
+    if session.out.is_json() {
+        return session.out.body(&made);
+    }
+    session.out.line(format!(
+        "{}: revision {}, {} bytes, {}",
+        made.name,
+        made.revision,
+        made.file_bytes,
+        encryption(made.key_id.as_deref())
+    ))?;
+    // Scripts take the name of the new backup from standard output.
+    let mut removed = made.removed.iter();
+    removed.try_for_each(|name| session.out.hint(&format!("{name}  removed")))
 }
 
 /// Refuses a plain backup if the variables of this command have a key. Only the settings of a node encrypt its own files.
@@ -139,145 +129,31 @@ async fn check_encryption(session: &Session, args: &CreateBackupArgs) -> Result<
     ))
 }
 
-/// Each node has its own backups, unless several nodes share a bucket. All given endpoints are therefore
-/// asked.
-async fn list(session: &mut Session) -> Result<(), CliError> {
-    let request = Request::get(BACKUPS);
-    let several = session.client.endpoints().len() > 1;
-    if !several {
-        let answer: Value = patient(&session.client).await?.send(&request).await?.data()?;
-        return show_list(session, &answer, several);
-    }
-    let (mut backups, mut silent, mut failure) = (BTreeMap::new(), Vec::new(), None);
-    let mut archives = Vec::new();
-    for client in session.client.each() {
-        let endpoint = client.endpoints().first().cloned().unwrap_or_default();
-        let answer = async { patient(&client).await?.send(&request).await?.data::<Value>() };
-        let mut listed = match answer.await {
-            Ok(answer) => answer,
-            Err(error) => {
-                silent.push(json!({ "endpoint": endpoint, "error": error.to_string() }));
-                failure.get_or_insert(error);
-                continue;
-            }
-        };
-        if let Some(archive) = listed.get_mut("archive").and_then(Value::as_object_mut) {
-            archive.insert("endpoint".to_owned(), json!(endpoint));
-            archives.push(Value::Object(std::mem::take(archive)));
-        }
-        let listed = listed.get_mut("backups").and_then(Value::as_array_mut);
-        for mut backup in listed.into_iter().flat_map(std::mem::take) {
-            let name = plain(backup.get("name"));
-            if let Some(fields) = backup.as_object_mut() {
-                fields.insert("endpoint".to_owned(), json!(endpoint));
-            }
-            // The name of a backup contains its time and its node. If two nodes list the same name, they
-            // share the backup.
-            backups.entry(name).or_insert(backup);
-        }
-    }
-    if let Some(failure) = failure.filter(|_| silent.len() == session.client.endpoints().len()) {
-        return Err(failure.into());
-    }
-    let backups: Vec<Value> = backups.into_values().collect();
-    let answer = json!({ "backups": backups, "archives": archives, "failed": silent });
-    show_list(session, &answer, several)
-}
-
-fn show_list(session: &mut Session, answer: &Value, several: bool) -> Result<(), CliError> {
-    if session.out.is_json() {
-        return session.out.json(answer);
-    }
-    let items = |name| answer.get(name).and_then(Value::as_array).into_iter().flatten();
-    let rows = items("backups").map(|listed| {
-        let part = |name: &str| plain(listed.pointer(&format!("/backup/{name}")));
-        let damage = listed.get("damage").filter(|damage| !damage.is_null());
-        let mut row = vec![
-            plain(listed.get("name")),
-            part("revision"),
-            part("counts/keys"),
-            part("file_bytes"),
-            part("product"),
-            match listed.pointer("/backup/key_id") {
-                Some(Value::Null) => "plain".to_owned(),
-                key_id => plain(key_id),
-            },
-            damage.map_or_else(|| "readable".to_owned(), |damage| plain(Some(damage))),
-        ];
-        row.extend(several.then(|| plain(listed.get("endpoint"))));
-        row
-    });
-    let mut head = vec![
-        "NAME",
-        "REVISION",
-        "KEYS",
-        "BYTES",
-        "CREATED BY",
-        "ENCRYPTION",
-        "STATE",
-    ];
-    head.extend(several.then_some("NODE AT"));
-    session.out.table(&head, rows)?;
-    for failed in items("failed") {
-        let (endpoint, error) = (plain(failed.get("endpoint")), plain(failed.get("error")));
-        session
-            .out
-            .line(format!("cannot list the backups of {endpoint}: {error}"))?;
-    }
-    let mut archives = items("archives").chain(answer.get("archive"));
-    archives.try_for_each(|archive| show_archive(&mut session.out, archive))
-}
-
-fn show_archive(out: &mut Out, archive: &Value) -> Result<(), CliError> {
-    let state = |name: &str| {
-        let part = |part: &str| archive.get(name)?.get(part)?.as_u64();
-        Some(format!("revision {} ({})", part("revision")?, moment(part("at"))))
-    };
-    let span = state("oldest").zip(state("newest"));
-    let span = span.map_or("nothing yet".to_owned(), |(oldest, newest)| {
-        format!("{oldest} to {newest}")
-    });
-    let at = archive
-        .get("endpoint")
-        .map(|endpoint| format!(" at {}", plain(Some(endpoint))));
-    let location = plain(archive.get("location"));
-    out.line(format!("archive {location}{}: {span}", at.unwrap_or_default()))?;
-    let findings = |name| archive.get(name).and_then(Value::as_array).into_iter().flatten();
-    if let Some(proven) = state("proven") {
-        out.line(format!("  a replay proved {proven}"))?;
-    }
-    let error = ["damage", "error"]
-        .into_iter()
-        .filter_map(|name| archive.get(name))
-        .filter(|error| !error.is_null());
-    let mut findings = findings("gaps").chain(findings("missing")).chain(error);
-    findings.try_for_each(|finding| out.line(format!("  {}", plain(Some(finding)))))
-}
-
 async fn clean_up(session: &mut Session, args: &CleanupArgs) -> Result<(), CliError> {
-    let body = json!({
-        "keep_count": args.keep_count,
-        "keep_days": args.keep_days,
-        "dry_run": args.dry_run,
-    });
-    let request = Request::post(format!("{BACKUPS}/cleanup")).json(&body);
-    let answer: Value = patient(&session.client).await?.send(&request).await?.data()?;
+    let request = CleanUpBackups {
+        keep_count: args
+            .keep_count
+            .map(|count| usize::try_from(count).unwrap_or(usize::MAX)),
+        keep_days: args.keep_days,
+        dry_run: args.dry_run,
+    };
+    let answer = session.target.patient().await?.ask(request).await?;
     if session.out.is_json() {
-        return session.out.json(&answer);
+        return session.out.body(&answer);
     }
     let went = if args.dry_run {
         "would be removed"
     } else {
         "removed"
     };
-    for (field, state) in [
-        ("removed", went),
-        ("kept", "kept"),
-        ("damaged", "damaged, kept"),
-        ("other_clusters", "of another cluster, kept"),
+    for (names, state) in [
+        (answer.removed, went),
+        (answer.kept, "kept"),
+        (answer.damaged, "damaged, kept"),
+        (answer.other_clusters, "of another cluster, kept"),
     ] {
-        for name in answer.get(field).and_then(Value::as_array).into_iter().flatten() {
-            session.out.line(format!("{}  {state}", plain(Some(name))))?;
+        for name in names {
+            session.out.line(format!("{name}  {state}"))?;
         }
     }
     Ok(())
@@ -405,7 +281,7 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     out.facts([
         ("cluster", cluster_id),
         ("revision", restored.revision.to_string()),
-        ("restored state", state_of(&described(&file))),
+        ("restored state", Summary::from(&file).state()),
     ])?;
     let config = args
         .config
@@ -431,14 +307,49 @@ fn word(path: &Path) -> String {
     }
 }
 
-/// Says which state a described backup has.
-fn state_of(backup: &Value) -> String {
-    let (revision, keys) = (
-        plain(backup.get("revision")),
-        plain(backup.pointer("/counts/keys")),
-    );
-    let at = moment(backup.get("created_at").and_then(Value::as_u64));
-    format!("revision {revision} of {at}, with {}", counted(keys, "key"))
+/// What the messages of a restore say about a backup, from a file or from a node.
+#[derive(Clone, Copy, Debug)]
+struct Summary {
+    revision: Revision,
+    keys: Option<u64>,
+    created_at: Timestamp,
+    file_bytes: u64,
+}
+
+impl From<&BackupFile> for Summary {
+    fn from(file: &BackupFile) -> Self {
+        let header = file.header();
+        let keys = header.counts.iter().find(|(name, _)| name == "keys");
+        Self {
+            revision: header.revision,
+            keys: keys.map(|(_, count)| *count),
+            created_at: header.created_at,
+            file_bytes: file.file_bytes(),
+        }
+    }
+}
+
+impl From<&BackupInfo> for Summary {
+    fn from(backup: &BackupInfo) -> Self {
+        Self {
+            revision: backup.revision,
+            keys: backup.counts.get("keys").copied(),
+            created_at: backup.created_at,
+            file_bytes: backup.file_bytes,
+        }
+    }
+}
+
+impl Summary {
+    /// Says which state the backup has.
+    fn state(self) -> String {
+        let keys = counted(or_empty(self.keys), "key");
+        format!(
+            "revision {} of {}, with {keys}",
+            self.revision,
+            time(self.created_at)
+        )
+    }
 }
 
 fn key_id(file: &BackupFile) -> Option<String> {
@@ -448,11 +359,6 @@ fn key_id(file: &BackupFile) -> Option<String> {
 /// Says whether a backup is encrypted.
 fn encryption(key_id: Option<&str>) -> String {
     key_id.map_or_else(|| "plain".to_owned(), |id| format!("encrypted with the key {id}"))
-}
-
-/// Does the same for the description of a node. A missing field does not mean that the backup is plain.
-fn encryption_in(backup: &Value) -> Option<String> {
-    Some(encryption(backup.get("key_id")?.as_str()))
 }
 
 fn described(file: &BackupFile) -> Value {
@@ -478,7 +384,7 @@ fn described(file: &BackupFile) -> Value {
 }
 
 /// Formats a time of the cluster.
-pub(crate) fn time(at: concord_core::ids::Timestamp) -> String {
+pub(crate) fn time(at: Timestamp) -> String {
     let millis = i64::try_from(at.get()).unwrap_or(i64::MAX);
     jiff::Timestamp::from_millisecond(millis).map_or_else(|_| millis.to_string(), |time| time.to_string())
 }
@@ -515,44 +421,5 @@ pub(crate) fn refused(error: OfflineError) -> CliError {
     CliError::Request {
         code,
         message: error.to_string(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_long_request_waits_only_for_a_node_that_answers() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let client = |timeout| Client::new([&address], timeout).unwrap();
-        // The operating system accepts the connection, but no program answers.
-        let silent = patient(&client(Duration::from_millis(100))).await;
-        assert!(
-            matches!(silent, Err(ClientError::Unreachable { .. })),
-            "{silent:?}"
-        );
-        let answer = async {
-            loop {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                // The first connection is gone.
-                let _ = stream.read(&mut [0; 1_024]).await;
-                let _ = stream
-                    .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}")
-                    .await;
-            }
-        };
-        let client = client(Duration::from_secs(20));
-        tokio::select! {
-            biased;
-            patient = patient(&client) => assert_eq!(patient.unwrap().timeout(), REQUEST_TIMEOUT_MAX),
-            () = answer => {}
-        }
     }
 }

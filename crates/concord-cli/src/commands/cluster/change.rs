@@ -3,90 +3,121 @@
 use std::time::Duration;
 
 use concord_core::plural::counted;
+use concord_kv::cluster::{SizeStatus, Voters};
+use concord_kv::interface::admin::{
+    AddMember, ChangeCompaction, ChangeSettings, CompactHistory, GetSize, GetVoters, ListMembers,
+    MemberAnswer, PromoteMember, ReadSettings, RemoveMember, ReplaceMember, SetLimit, SetVoters,
+    TransferLeadership, WriteSnapshot,
+};
 use concord_query::duration;
-use serde_json::{Map, Value, json};
+use concord_remote::http::Request;
+use serde::Serialize;
+use serde_json::json;
 
-use super::backup::patient;
 use crate::args::{Bound, ClientArgs, ClusterCommand, SettingsArgs, SettingsCommand};
 use crate::error::CliError;
-use crate::output::plain;
+use crate::output::Out;
 use crate::session::Session;
-use concord_remote::http::Request;
+use crate::target::{Target, key_or_random};
 
-const MEMBERS: &str = "/api/v1/cluster/members";
-const SETTINGS: &str = "/api/v1/cluster/settings";
-const LIMIT: &str = "/api/v1/cluster/limit";
-const VOTERS: &str = "/api/v1/cluster/voters";
+const LEAVE: &str = "/api/v1/cluster/leave";
 
 /// `concord cluster ...`
-pub(crate) async fn run(session: &mut Session, command: &ClusterCommand) -> Result<(), CliError> {
-    if matches!(command, ClusterCommand::Leave(_)) && session.client.endpoints().len() > 1 {
+pub(crate) async fn run(
+    Session { target, out, .. }: &mut Session,
+    command: &ClusterCommand,
+) -> Result<(), CliError> {
+    match command {
+        ClusterCommand::Add { address, .. } => {
+            let added = target
+                .ask(AddMember {
+                    address: address.clone(),
+                })
+                .await?;
+            out.answer(&added, format!("node {} is a learner", added.node_id))
+        }
+        ClusterCommand::Promote(member) => {
+            let node_id = member.node_id;
+            let promoted = target.ask(PromoteMember { node_id }).await?;
+            out.answer(&promoted, format!("node {node_id} is a voter"))
+        }
+        ClusterCommand::Remove(member) => {
+            let node_id = member.node_id;
+            let removed = target.ask(RemoveMember { node_id }).await?;
+            out.answer(&removed, format!("node {node_id} was removed from the cluster"))
+        }
+        ClusterCommand::Replace { leaving, joining, .. } => {
+            let request = ReplaceMember {
+                leaving: *leaving,
+                with: *joining,
+            };
+            let line = format!("node {joining} replaced node {leaving}");
+            out.answer(&target.ask(request).await?, line)
+        }
+        ClusterCommand::Transfer { node_id, .. } => {
+            let moved = target.ask(TransferLeadership { to: *node_id }).await?;
+            match moved.leader {
+                Some(leader) => out.answer(&moved, format!("node {leader} is the leader")),
+                None => out.answer(&moved, "another node is the leader"),
+            }
+        }
+        ClusterCommand::Compact { revision, .. } => {
+            let revision = Some(*revision);
+            let done = target.ask(CompactHistory { revision }).await?;
+            let line = format!("compacted history before revision {}", done.compact_revision);
+            out.answer(&done, line)
+        }
+        ClusterCommand::Limit { limit, .. } => {
+            let answer = match *limit {
+                Some(Bound(limit_bytes)) => target.ask(SetLimit { limit_bytes }).await?,
+                None => target.ask(GetSize).await?,
+            };
+            print(out, &answer, size(&answer))
+        }
+        ClusterCommand::Leave(_) => leave(target, out).await,
+        ClusterCommand::Voters { number, .. } => voters(target, out, number.as_deref()).await,
+        ClusterCommand::Snapshot(_) => snapshot(target, out).await,
+        ClusterCommand::Settings { change, .. } => settings(target, out, change.as_ref()).await,
+    }
+}
+
+fn print<const N: usize>(
+    out: &mut Out,
+    answer: &impl Serialize,
+    facts: [(&'static str, String); N],
+) -> Result<(), CliError> {
+    match out.is_json() {
+        true => out.body(answer),
+        false => out.facts(facts),
+    }
+}
+
+/// The node that leaves stops, so only a server can be asked.
+async fn leave(target: &Target, out: &mut Out) -> Result<(), CliError> {
+    if target.endpoints().len() > 1 {
         return Err(CliError::Usage(
             "several endpoints are set: name only the node that leaves, with --endpoints".to_owned(),
         ));
     }
-    let answered = if matches!(command, ClusterCommand::Snapshot(_)) {
-        patient(&session.client).await?.send(&request(command)).await?
-    } else {
-        session.client.send(&request(command)).await?
+    let left: MemberAnswer = target.servers(LEAVE)?.send(&Request::post(LEAVE)).await?.data()?;
+    out.answer(&left, format!("node {} has left the cluster", left.node_id))
+}
+
+async fn snapshot(target: &Target, out: &mut Out) -> Result<(), CliError> {
+    let (written, endpoint) = target.patient().await?.ask_with_endpoint(WriteSnapshot).await?;
+    let index = written.log_index;
+    let line = match target.endpoints().len() {
+        1 => format!("snapshot up to log index {index}"),
+        // The snapshot is that of the node that answered, which may not be the first endpoint.
+        _ => format!("snapshot up to log index {index}, by the node at {endpoint}"),
     };
-    let answer: Value = answered.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
-    let done = match command {
-        ClusterCommand::Settings { .. } => return session.out.facts(settings(&answer)),
-        ClusterCommand::Limit { .. } => return session.out.facts(size(&answer)),
-        ClusterCommand::Voters { number, .. } => match number.as_deref() {
-            None => return session.out.facts(voters(&answer)),
-            Some("all") => "every member gets a vote".to_owned(),
-            Some(number) => format!("the cluster keeps {}", counted(number, "voter")),
-        },
-        ClusterCommand::Leave(_) => format!("node {} has left the cluster", plain(answer.get("node_id"))),
-        ClusterCommand::Add { .. } => format!("node {} is a learner", plain(answer.get("node_id"))),
-        ClusterCommand::Promote(member) => format!("node {} is a voter", member.node_id),
-        ClusterCommand::Remove(member) => format!("node {} was removed from the cluster", member.node_id),
-        ClusterCommand::Replace { leaving, joining, .. } => {
-            format!("node {joining} replaced node {leaving}")
-        }
-        ClusterCommand::Transfer { .. } => match answer.get("leader").filter(|leader| !leader.is_null()) {
-            Some(leader) => format!("node {leader} is the leader"),
-            None => "another node is the leader".to_owned(),
-        },
-        ClusterCommand::Snapshot(_) => {
-            let (index, endpoint) = (plain(answer.get("log_index")), &answered.endpoint);
-            match session.client.endpoints().len() {
-                1 => format!("snapshot up to log index {index}"),
-                // The snapshot is that of the node that answered, which may not be the first endpoint.
-                _ => format!("snapshot up to log index {index}, by the node at {endpoint}"),
-            }
-        }
-        ClusterCommand::Compact { .. } => {
-            format!(
-                "compacted history before revision {}",
-                plain(answer.get("compact_revision"))
-            )
-        }
-    };
-    session.out.line(done)
+    out.answer(&written, line)
 }
 
 /// `concord cluster keep ADDRESS...`. An address without a member is no error, so the same command serves while a
 /// cluster grows. But then no member is removed, because the address may be misspelled.
 pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<(), CliError> {
-    #[derive(serde::Deserialize)]
-    struct Members {
-        members: Vec<Member>,
-    }
-    #[derive(serde::Deserialize)]
-    struct Member {
-        node_id: u64,
-        address: String,
-        leader: bool,
-        voter: bool,
-        replica: bool,
-    }
-    let Members { members } = session.client.send(&Request::get(MEMBERS)).await?.data()?;
+    let members = session.target.ask(ListMembers).await?.members;
     let (kept, mut leaving): (Vec<_>, Vec<_>) = members
         .iter()
         .partition(|member| member.replica || addresses.contains(&member.address));
@@ -101,10 +132,10 @@ pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<
     // Standbys go first, so that only members that stay get a vote. The leader goes last, so that leadership moves once.
     leaving.sort_by_key(|member| (member.voter, member.leader));
     for (removed, member) in leaving.iter().enumerate() {
-        let request = Request::delete(format!("{MEMBERS}/{}", member.node_id));
+        let node_id = member.node_id.get();
         session
-            .client
-            .send(&request)
+            .target
+            .ask(RemoveMember { node_id })
             .await
             .map_err(|error| match removed {
                 0 => CliError::from(error),
@@ -123,7 +154,7 @@ pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<
             ))?;
         }
     }
-    let removed: Vec<u64> = leaving.iter().map(|member| member.node_id).collect();
+    let removed: Vec<u64> = leaving.iter().map(|member| member.node_id.get()).collect();
     match session.out.is_json() {
         true => session.out.json(&json!({ "removed": removed })),
         false => session.out.line(format!("members that stay: {}", kept.len())),
@@ -131,100 +162,74 @@ pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<
 }
 
 /// Returns only the settings that `args` names, so that the request undoes no concurrent change of another one.
-fn changed(args: &SettingsArgs) -> Value {
-    let mut settings = Map::new();
-    if let Some(bytes) = args.value_bytes_max {
-        settings.insert("value_bytes_max".to_owned(), json!(bytes));
-    }
-    let bounds = [
-        ("keep_ms", args.keep),
-        ("keep_revisions", args.keep_revisions),
-        ("keep_bytes", args.keep_bytes),
+fn changed(args: &SettingsArgs) -> Result<ChangeSettings, CliError> {
+    let key = key_or_random(args.idempotency.idempotency_key.as_ref())?;
+    Ok(ChangeSettings {
+        value_bytes_max: args.value_bytes_max,
+        compaction: ChangeCompaction {
+            millis: args.keep.map(|bound| bound.0),
+            revisions: args.keep_revisions.map(|bound| bound.0),
+            bytes: args.keep_bytes.map(|bound| bound.0),
+        },
+        idempotency_key: Some(key.as_bytes().to_vec()),
+    })
+}
+
+async fn settings(target: &Target, out: &mut Out, change: Option<&SettingsCommand>) -> Result<(), CliError> {
+    let answer = match change {
+        Some(SettingsCommand::Set(args)) => target.ask(changed(args)?).await?,
+        None => target.ask(ReadSettings).await?,
+    };
+    let kept = &answer.compaction;
+    let keep = kept
+        .keep_ms
+        .map(|millis| duration::format(Duration::from_millis(millis)));
+    let facts = [
+        ("value bytes max", answer.value_bytes_max.to_string()),
+        ("keep", or(keep, "none")),
+        ("keep revisions", or(kept.keep_revisions, "none")),
+        ("keep bytes", or(kept.keep_bytes, "none")),
     ];
-    let given = bounds
-        .into_iter()
-        .filter_map(|(name, bound)| Some((name.to_owned(), json!(bound?.0))));
-    settings.insert("compaction".to_owned(), Value::Object(given.collect()));
-    Value::Object(settings)
+    print(out, &answer, facts)
 }
 
-fn settings(answer: &Value) -> [(&'static str, String); 4] {
-    let bound = |pointer: &str| answer.pointer(pointer).filter(|bound| !bound.is_null());
-    let number = |pointer: &str| bound(pointer).map_or_else(|| "none".to_owned(), |bound| plain(Some(bound)));
-    let keep = bound("/compaction/keep_ms").and_then(Value::as_u64);
-    [
-        ("value bytes max", number("/value_bytes_max")),
-        (
-            "keep",
-            keep.map_or_else(
-                || "none".to_owned(),
-                |millis| duration::format(Duration::from_millis(millis)),
-            ),
-        ),
-        ("keep revisions", number("/compaction/keep_revisions")),
-        ("keep bytes", number("/compaction/keep_bytes")),
-    ]
+async fn voters(target: &Target, out: &mut Out, number: Option<&str>) -> Result<(), CliError> {
+    let Some(number) = number else {
+        let voters: Voters = target.ask(GetVoters).await?;
+        let facts = [
+            ("voters wanted", or(voters.wanted, "all")),
+            ("voters", voters.count.to_string()),
+            ("standbys", voters.standbys.to_string()),
+            ("failures tolerated", voters.failures_tolerated.to_string()),
+        ];
+        return print(out, &voters, facts);
+    };
+    let wanted = number.parse().ok();
+    let set = target.ask(SetVoters { wanted }).await?;
+    match wanted {
+        Some(_) => out.answer(&set, format!("the cluster keeps {}", counted(number, "voter"))),
+        None => out.answer(&set, "every member gets a vote"),
+    }
 }
 
-fn voters(answer: &Value) -> [(&'static str, String); 4] {
-    let field = |name: &str| plain(answer.get(name));
-    let wanted = Some(field("wanted")).filter(|wanted| !wanted.is_empty());
-    [
-        ("voters wanted", wanted.unwrap_or_else(|| "all".to_owned())),
-        ("voters", field("count")),
-        ("standbys", field("standbys")),
-        ("failures tolerated", field("failures_tolerated")),
-    ]
-}
-
-fn size(answer: &Value) -> [(&'static str, String); 6] {
-    let field = |name: &str| plain(answer.get(name));
-    let (limit, source) = match (field("limit_bytes"), field("limited_by")) {
-        (limit, _) if limit.is_empty() => ("none".to_owned(), "nobody".to_owned()),
-        (limit, node) if node.is_empty() => (limit, "an operator".to_owned()),
-        (limit, node) => (limit, format!("the memory of node {node}")),
+fn size(size: &SizeStatus) -> [(&'static str, String); 6] {
+    let source = match (size.limit_bytes, size.limited_by) {
+        (None, _) => "nobody".to_owned(),
+        (Some(_), None) => "an operator".to_owned(),
+        (Some(_), Some(node)) => format!("the memory of node {node}"),
     };
     [
-        ("limit bytes", limit),
+        ("limit bytes", or(size.limit_bytes, "none")),
         ("set by", source),
-        ("data bytes", field("data_bytes")),
-        ("of them indexes", field("index_bytes")),
-        ("history bytes", field("history_bytes")),
-        ("full", field("full")),
+        ("data bytes", size.data_bytes.to_string()),
+        ("of them indexes", size.index_bytes.to_string()),
+        ("history bytes", size.history_bytes.to_string()),
+        ("full", size.full.to_string()),
     ]
 }
 
-fn request(command: &ClusterCommand) -> Request {
-    match command {
-        ClusterCommand::Add { address, .. } => Request::post(MEMBERS).json(&json!({ "address": address })),
-        ClusterCommand::Promote(member) => Request::post(format!("{MEMBERS}/{}/promote", member.node_id)),
-        ClusterCommand::Remove(member) => Request::delete(format!("{MEMBERS}/{}", member.node_id)),
-        ClusterCommand::Replace { leaving, joining, .. } => {
-            Request::post(format!("{MEMBERS}/{leaving}/replace")).json(&json!({ "with": joining }))
-        }
-        ClusterCommand::Transfer { node_id, .. } => {
-            Request::post("/api/v1/cluster/transfer").json(&json!({ "to": node_id }))
-        }
-        ClusterCommand::Leave(_) => Request::post("/api/v1/cluster/leave"),
-        ClusterCommand::Voters { number, .. } => match number {
-            Some(number) => Request::put(VOTERS).json(&json!({ "wanted": number.parse::<u8>().ok() })),
-            None => Request::get(VOTERS),
-        },
-        ClusterCommand::Snapshot(_) => Request::post("/api/v1/cluster/snapshot"),
-        ClusterCommand::Settings { change, .. } => match change {
-            Some(SettingsCommand::Set(args)) => Request::patch(SETTINGS)
-                .json(&changed(args))
-                .idempotent(args.idempotency.idempotency_key.as_ref()),
-            None => Request::get(SETTINGS),
-        },
-        ClusterCommand::Limit { limit, .. } => match limit {
-            Some(Bound(bytes)) => Request::put(LIMIT).json(&json!({ "limit_bytes": bytes })),
-            None => Request::get(LIMIT),
-        },
-        ClusterCommand::Compact { revision, .. } => {
-            Request::post("/api/v1/cluster/compact").json(&json!({ "revision": revision }))
-        }
-    }
+fn or(value: Option<impl ToString>, absent: &str) -> String {
+    value.map_or_else(|| absent.to_owned(), |value| value.to_string())
 }
 
 impl ClusterCommand {

@@ -2,44 +2,18 @@
 
 use std::io::{self, IsTerminal as _, Write as _};
 
-use concord_core::options::CHANGE_TIMEOUT;
-use concord_remote::http::Request;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use concord_kv::Revision;
+use concord_kv::cluster::ClusterSummary;
+use concord_kv::interface::admin::{ChoiceAnswer, Choose};
 
 use crate::error::CliError;
 use crate::escape::shown;
 use crate::output::{Out, moment};
 use crate::session::Session;
 
-#[derive(Deserialize, Serialize)]
-struct Choice {
-    done: bool,
-    continued_as: Option<String>,
-    clusters: Vec<Cluster>,
-    warnings: Vec<String>,
-}
-
-impl Choice {
-    /// Returns whether an operator must still choose. With one cluster, the only warning is that of an unfinished choice.
-    const fn is_open(&self) -> bool {
-        !self.done && (self.clusters.len() > 1 || !self.warnings.is_empty())
-    }
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-pub(super) struct Cluster {
-    cluster_id: String,
-    address: String,
-    serves: bool,
-    members: u64,
-    answering: u64,
-    keys: Option<u64>,
-    bytes: Option<u64>,
-    revision: Option<u64>,
-    has_own_writes: bool,
-    last_write_ms: Option<u64>,
-    plan: String,
+/// Returns whether an operator must still choose. With one cluster, the only warning is that of an unfinished choice.
+const fn is_open(choice: &ChoiceAnswer) -> bool {
+    !choice.done && (choice.clusters.len() > 1 || !choice.warnings.is_empty())
 }
 
 pub(crate) async fn run(
@@ -47,8 +21,8 @@ pub(crate) async fn run(
     keep: Option<String>,
     plan: Option<String>,
 ) -> Result<(), CliError> {
-    let mut choice = send(session, keep.as_deref(), plan.as_deref()).await?;
-    let is_open = choice.is_open();
+    let mut choice = session.target.ask(Choose { keep, plan }).await?;
+    let is_open = is_open(&choice);
     if session.out.is_json() {
         session.out.body(&choice)?;
     } else {
@@ -57,7 +31,11 @@ pub(crate) async fn run(
         if is_open && io::stdin().is_terminal() && io::stderr().is_terminal() {
             session.out.flush()?;
             let chosen = ask(&choice.clusters)?;
-            let done = send(session, Some(&chosen.cluster_id), Some(&chosen.plan)).await?;
+            let request = Choose {
+                keep: Some(chosen.cluster_id.clone()),
+                plan: Some(chosen.plan.clone()),
+            };
+            let done = session.target.ask(request).await?;
             print_warnings(&mut session.out, &done.warnings, &choice.warnings)?;
             choice = done;
         }
@@ -72,22 +50,8 @@ pub(crate) async fn run(
     }
 }
 
-async fn send(session: &Session, keep: Option<&str>, plan: Option<&str>) -> Result<Choice, CliError> {
-    let request = Request::post("/api/v1/cluster/choose").json(&json!({ "keep": keep, "plan": plan }));
-    let request = if keep.is_some() {
-        request
-    } else {
-        request.harmless()
-    };
-    // The node waits for silent members, and then for the chosen cluster.
-    let client = session
-        .client
-        .with_timeout(session.client.timeout() + CHANGE_TIMEOUT);
-    Ok(client.send(&request.waiting(CHANGE_TIMEOUT)).await?.data()?)
-}
-
 /// Asks on the terminal which cluster to keep.
-fn ask(clusters: &[Cluster]) -> Result<&Cluster, CliError> {
+fn ask(clusters: &[ClusterSummary]) -> Result<&ClusterSummary, CliError> {
     let failed = |error| CliError::io("cannot ask which cluster to keep", error);
     let mut terminal = io::stderr();
     write!(
@@ -111,7 +75,7 @@ fn ask(clusters: &[Cluster]) -> Result<&Cluster, CliError> {
 }
 
 /// Prints one column for each cluster.
-pub(super) fn print_clusters(out: &mut Out, clusters: &[Cluster]) -> Result<(), CliError> {
+pub(super) fn print_clusters(out: &mut Out, clusters: &[ClusterSummary]) -> Result<(), CliError> {
     const FACTS: [&str; 8] = [
         "cluster",
         "state",
@@ -122,7 +86,7 @@ pub(super) fn print_clusters(out: &mut Out, clusters: &[Cluster]) -> Result<(), 
         "revision",
         "node",
     ];
-    let columns: Vec<[String; 8]> = clusters.iter().map(Cluster::facts).collect();
+    let columns: Vec<[String; 8]> = clusters.iter().map(facts).collect();
     let numbers: Vec<String> = (1..=clusters.len()).map(|number| number.to_string()).collect();
     let head: Vec<&str> = std::iter::once("number")
         .chain(numbers.iter().map(String::as_str))
@@ -134,35 +98,33 @@ pub(super) fn print_clusters(out: &mut Out, clusters: &[Cluster]) -> Result<(), 
     out.table(&head, FACTS.into_iter().enumerate().map(row))
 }
 
-impl Cluster {
-    fn facts(&self) -> [String; 8] {
-        let known =
-            |number: Option<u64>| number.map_or_else(|| "unknown".to_owned(), |number| number.to_string());
-        let state = match (self.answering, self.serves) {
-            (0, _) => "does not answer",
-            (_, true) => "serves",
-            (_, false) => "serves no client",
-        };
-        let last_write = match self.last_write_ms {
-            Some(_) => moment(self.last_write_ms),
-            None if self.has_own_writes => "unknown".to_owned(),
-            None => "none since it began".to_owned(),
-        };
-        let members = match self.answering {
-            0 => "unknown".to_owned(),
-            answering => format!("{answering} of {} answer", self.members),
-        };
-        [
-            self.cluster_id.clone(),
-            state.to_owned(),
-            known(self.keys),
-            known(self.bytes),
-            last_write,
-            members,
-            known(self.revision),
-            self.address.clone(),
-        ]
-    }
+fn facts(cluster: &ClusterSummary) -> [String; 8] {
+    let known =
+        |number: Option<u64>| number.map_or_else(|| "unknown".to_owned(), |number| number.to_string());
+    let state = match (cluster.answering, cluster.serves) {
+        (0, _) => "does not answer",
+        (_, true) => "serves",
+        (_, false) => "serves no client",
+    };
+    let last_write = match cluster.last_write {
+        Some(at) => moment(Some(at.get())),
+        None if cluster.has_own_writes => "unknown".to_owned(),
+        None => "none since it began".to_owned(),
+    };
+    let members = match cluster.answering {
+        0 => "unknown".to_owned(),
+        answering => format!("{answering} of {} answer", cluster.members),
+    };
+    [
+        cluster.cluster_id.clone(),
+        state.to_owned(),
+        known(cluster.keys),
+        known(cluster.bytes),
+        last_write,
+        members,
+        known(cluster.revision.map(Revision::get)),
+        cluster.address.clone(),
+    ]
 }
 
 fn print_warnings(out: &mut Out, warnings: &[String], printed: &[String]) -> Result<(), CliError> {
@@ -170,14 +132,14 @@ fn print_warnings(out: &mut Out, warnings: &[String], printed: &[String]) -> Res
     new.try_for_each(|warning| out.line(shown(&format!("warning: {warning}"))))
 }
 
-fn print_outcome(out: &mut Out, choice: &Choice) -> Result<(), CliError> {
+fn print_outcome(out: &mut Out, choice: &ChoiceAnswer) -> Result<(), CliError> {
     if let Some(id) = &choice.continued_as {
         return out.line(shown(&format!(
             "done: the chosen cluster serves as {id}. The nodes of the others keep their files in `given-up-ID`, and join it \
              without a vote. The choice covers no cluster that the table lacks"
         )));
     }
-    if !choice.is_open() {
+    if !is_open(choice) {
         return out.line("this node has found no second cluster, so there is nothing to choose");
     }
     for (number, cluster) in (1..)

@@ -2,63 +2,52 @@
 //!
 //! Every endpoint is asked, because one node may be cut off from a cluster that works.
 
-use concord_kv::interface::directory::ProgramState;
-use concord_remote::http::{Client, Request};
-use futures::future::join_all;
-use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 
-use super::choose::{Cluster, print_clusters};
+use concord_kv::cluster::HealthLevel::{self, Degraded, Unavailable, Warning};
+use concord_kv::cluster::{Health, HealthFinding};
+use concord_kv::interface::admin::CheckHealth;
+use concord_kv::interface::directory::ProgramState;
+use futures::future::join_all;
+
+use super::choose::print_clusters;
 use crate::directory::Directory;
 use crate::error::CliError;
 use crate::escape::shown;
 use crate::output::Out;
 use crate::session::Session;
 
-/// The levels, in the order of the output.
-const LEVELS: [&str; 4] = ["unavailable", "degraded", "warning", "ok"];
 /// The checks whose results depend on the process of the program.
 const OF_PROGRAM: [&str; 3] = ["audit", "encryption", "memory"];
 
-#[derive(Debug, Deserialize, Serialize)]
-struct Health {
-    state: String,
-    node_id: u64,
-    cluster_id: Option<String>,
-    findings: Vec<Finding>,
-    clusters: Vec<Cluster>,
-}
-
-#[derive(Clone, Debug, Deserialize, Serialize)]
-struct Finding {
-    check: String,
-    level: String,
-    node_id: Option<u64>,
-    message: String,
-    advice: Option<String>,
-    secondary: bool,
-    silent_member: bool,
-}
-
 /// `concord health`
 pub(crate) async fn health(session: &mut Session) -> Result<(), CliError> {
-    let nodes = session.client.each();
-    let answers = join_all(nodes.iter().map(ask)).await;
-    let mut health = combined(session.client.endpoints().iter().zip(answers).collect())?;
+    let nodes = session.target.each();
+    let answers: Vec<Result<Health, CliError>> =
+        join_all(nodes.iter().map(async |node| Ok(node.ask(CheckHealth).await?))).await;
+    let mut health = combined(session.target.endpoints().iter().zip(answers).collect())?;
     if let Some(directory) = &session.directory {
         add_settings_error(&mut health, directory);
         add_program(&mut health, directory);
         add_server(&mut health, directory);
     }
     let printed = print(&mut session.out, &health);
-    let failing = health.findings.iter().filter(|found| found.level == health.state);
+    let failing = health.findings.iter().filter(|found| found.level == health.level);
     let mut checks: Vec<&str> = failing.map(|found| found.check.as_str()).collect();
     checks.dedup();
-    let code = match health.state.as_str() {
-        "healthy" | "warning" => return printed,
-        "unavailable" => "no_quorum",
-        _ => "degraded",
+    if health.level < Degraded {
+        return printed;
+    }
+    let code = if health.level == Unavailable {
+        "no_quorum"
+    } else {
+        "degraded"
     };
-    let message = format!("the cluster is {}: see {}", health.state, checks.join(", "));
+    let message = format!(
+        "the cluster is {}: see {}",
+        health.level.name(),
+        checks.join(", ")
+    );
     Err(CliError::request(code, message))
 }
 
@@ -83,9 +72,9 @@ fn add_program(health: &mut Health, directory: &Directory) {
         return;
     }
     let (level, advice) = match (directory.is_down(), directory.program) {
-        (true, _) => ("unavailable", Some("start the program")),
-        (false, ProgramState::OnDemand) => ("ok", None),
-        (false, _) => ("warning", Some("start the program")),
+        (true, _) => (Unavailable, Some("start the program")),
+        (false, ProgramState::OnDemand) => (HealthLevel::Ok, None),
+        (false, _) => (Warning, Some("start the program")),
     };
     add(health, ("program", level), message, advice);
 }
@@ -97,7 +86,7 @@ fn add_server(health: &mut Health, directory: &Directory) {
         Some(Ok(())) => {
             return add(
                 health,
-                ("program", "ok"),
+                ("program", HealthLevel::Ok),
                 "the server accepts clients".to_owned(),
                 None,
             );
@@ -105,10 +94,10 @@ fn add_server(health: &mut Health, directory: &Directory) {
         Some(Err(cause)) => cause,
     };
     // Wrong settings have their own level, on which scripts rely.
-    let is_of_settings = |found: &Finding| found.check == "settings" && found.level == "degraded";
+    let is_of_settings = |found: &HealthFinding| found.check == "settings" && found.level == Degraded;
     let level = match health.findings.iter().any(is_of_settings) {
-        true => "degraded",
-        false => "unavailable",
+        true => Degraded,
+        false => Unavailable,
     };
     let message = format!("no client can connect: {cause}");
     add(
@@ -122,31 +111,20 @@ fn add_server(health: &mut Health, directory: &Directory) {
 /// Adds that the next start of the server will fail.
 fn add_settings_error(health: &mut Health, directory: &Directory) {
     if let Some(error) = &directory.settings_error {
-        let is_replaced = |found: &Finding| found.check == "settings" && found.level == "ok";
+        let is_replaced = |found: &HealthFinding| found.check == "settings" && found.level == HealthLevel::Ok;
         health.findings.retain(|found| !is_replaced(found));
         let message = format!("concord.toml cannot be loaded, so no server can start: {error}");
         let advice = "correct the file, or run this command where the server runs";
-        add(health, ("settings", "degraded"), message, Some(advice));
+        add(health, ("settings", Degraded), message, Some(advice));
     }
 }
 
-fn add(health: &mut Health, (check, level): (&str, &str), message: String, advice: Option<&str>) {
-    health.findings.push(Finding {
-        check: check.to_owned(),
-        level: level.to_owned(),
-        node_id: None,
-        message,
-        advice: advice.map(str::to_owned),
-        secondary: false,
-        silent_member: false,
-    });
-    let has = |level: &&str| *level != "ok" && health.findings.iter().any(|found| found.level == *level);
-    let state = LEVELS.into_iter().find(has).unwrap_or("healthy");
-    state.clone_into(&mut health.state);
-}
-
-async fn ask(node: &Client) -> Result<Health, CliError> {
-    Ok(node.send(&Request::get("/api/v1/cluster/health")).await?.data()?)
+fn add(health: &mut Health, (check, level): (&str, HealthLevel), message: String, advice: Option<&str>) {
+    health
+        .findings
+        .push(HealthFinding::new(check, level, message, advice));
+    let levels = health.findings.iter().map(|found| found.level);
+    health.level = levels.fold(HealthLevel::Ok, Ord::max);
 }
 
 /// Returns the first answer with a quorum, or else the first answer, with findings about the other endpoints.
@@ -154,7 +132,7 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
     answers.sort_by_key(|(_, answer)| {
         answer
             .as_ref()
-            .map_or(2, |health| u8::from(health.state == "unavailable"))
+            .map_or(2, |health| u8::from(health.level == Unavailable))
     });
     let mut answers = answers.into_iter();
     let (first, health) = answers
@@ -162,7 +140,11 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
         .ok_or_else(|| CliError::Usage("there is no endpoint".to_owned()))?;
     let mut health = health?;
     let (endpoints, findings) = (answers.len() + 1, health.findings.len());
-    let silent = health.findings.iter().filter(|found| found.silent_member).count();
+    let silent = health
+        .findings
+        .iter()
+        .filter(|found| found.is_silent_member)
+        .count();
     let is_unreachable =
         |answer: &Result<_, CliError>| answer.as_ref().is_err_and(|it| it.code() == "unreachable");
     let unreachable = answers
@@ -175,59 +157,55 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
         let (level, message, advice) = match answer {
             // The check of the members shows whether its node is down, and whether that node votes.
             Err(error) => (
-                "warning",
+                Warning,
                 format!("{endpoint} gave no result: {error}"),
                 "if its node runs, check this address and the node's http.listen",
             ),
             Ok(other) if other.cluster_id.is_some() && other.cluster_id != health.cluster_id => (
-                "degraded",
+                Degraded,
                 format!("{endpoint} belongs to another cluster than {first}"),
                 "correct the endpoints; if they are right, two clusters have formed: run `concord cluster choose`",
             ),
-            Ok(other) if other.state == "unavailable" && health.state != "unavailable" => (
-                "warning",
+            Ok(other) if other.level == Unavailable && health.level != Unavailable => (
+                Warning,
                 format!("{endpoint} accepts no writes"),
                 "run `concord health` with only this endpoint",
             ),
             Ok(_) => continue,
         };
-        if health.state == "healthy" || health.state == "warning" {
-            level.clone_into(&mut health.state);
+        if health.level < Degraded {
+            health.level = level;
         }
-        health.findings.push(Finding {
-            check: "endpoints".to_owned(),
-            level: level.to_owned(),
-            node_id: None,
-            message,
-            advice: Some(advice.to_owned()),
-            secondary,
-            silent_member: false,
-        });
+        let mut finding = HealthFinding::new("endpoints", level, message, Some(advice));
+        finding.is_secondary = secondary;
+        health.findings.push(finding);
     }
     if endpoints > 1 && health.findings.len() == findings {
-        health.findings.push(Finding {
-            check: "endpoints".to_owned(),
-            level: "ok".to_owned(),
-            node_id: None,
-            message: format!("all {endpoints} endpoints answer, and none belongs to another cluster"),
-            advice: None,
-            secondary: false,
-            silent_member: false,
-        });
+        let message = format!("all {endpoints} endpoints answer, and none belongs to another cluster");
+        health
+            .findings
+            .push(HealthFinding::new("endpoints", HealthLevel::Ok, message, None));
     }
     Ok(health)
 }
 
 fn print(out: &mut Out, health: &Health) -> Result<(), CliError> {
     if out.is_json() {
-        out.body(health)?;
+        let mut json = serde_json::to_value(health).unwrap_or_default();
+        // The figures of the members are for the console.
+        if let Some(fields) = json.as_object_mut() {
+            fields.remove("members");
+        }
+        out.json(&json)?;
         return out.flush();
     }
     // A table would cut long messages.
     for found in causes_first(&health.findings) {
         out.line(shown(&format!(
             "{:<12} {:<13} {}",
-            found.level, found.check, found.message
+            found.level.name(),
+            found.check,
+            found.message
         )))?;
         if let Some(advice) = &found.advice {
             out.line(shown(&format!("{:<26} to do: {advice}", "")))?;
@@ -236,18 +214,21 @@ fn print(out: &mut Out, health: &Health) -> Result<(), CliError> {
     if !health.clusters.is_empty() {
         print_clusters(out, &health.clusters)?;
     }
-    let state = match health.state.as_str() {
-        "warning" => "healthy, with warnings",
-        state => state,
+    let state = if health.level == HealthLevel::Ok {
+        "healthy"
+    } else if health.level == Warning {
+        "healthy, with warnings"
+    } else {
+        health.level.name()
     };
     out.line(format!("the cluster is {state}"))?;
     out.flush()
 }
 
 /// Returns the findings with the most serious first, and one finding for all that only follow from others.
-fn causes_first(findings: &[Finding]) -> Vec<Finding> {
+fn causes_first(findings: &[HealthFinding]) -> Vec<HealthFinding> {
     let (mut secondary, mut shown): (Vec<_>, Vec<_>) =
-        findings.iter().cloned().partition(|found| found.secondary);
+        findings.iter().cloned().partition(|found| found.is_secondary);
     secondary.retain(|found| shown.iter().all(|other| other.check != found.check));
     let mut checks: Vec<&str> = secondary.iter().map(|found| found.check.as_str()).collect();
     checks.dedup();
@@ -255,25 +236,26 @@ fn causes_first(findings: &[Finding]) -> Vec<Finding> {
         // Most advice only points to the cause. No other finding names an older release that answers.
         let advice = secondary.iter().filter(|found| found.check != "endpoints");
         let mut advice = advice.filter_map(|found| found.advice.clone());
-        shown.push(Finding {
-            check: "incomplete".to_owned(),
-            level: "warning".to_owned(),
-            node_id: None,
-            message: format!(
-                "these checks could not run on every member: {}",
-                checks.join(", ")
-            ),
-            advice: advice.find(|advice| !advice.starts_with("see the check")),
-            secondary: true,
-            silent_member: false,
-        });
+        let advice = advice.find(|advice| !advice.starts_with("see the check"));
+        let message = format!(
+            "these checks could not run on every member: {}",
+            checks.join(", ")
+        );
+        shown.push(HealthFinding::new(
+            "incomplete",
+            Warning,
+            message,
+            advice.as_deref(),
+        ));
     }
-    shown.sort_by_key(|found| LEVELS.iter().position(|level| *level == found.level));
+    shown.sort_by_key(|found| Reverse(found.level));
     shown
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -281,12 +263,9 @@ mod tests {
         let endpoint = "a:1".to_owned();
         let of = |answers: &[Option<(&str, &str)>]| {
             let answer = |(node_id, answer): (u64, &Option<(&str, &str)>)| {
-                let health = answer.map(|(state, cluster)| Health {
-                    state: state.to_owned(),
-                    node_id,
-                    cluster_id: Some(cluster.to_owned()),
-                    findings: Vec::new(),
-                    clusters: Vec::new(),
+                let health = answer.map(|(state, cluster)| {
+                    let health = json!({"state": state, "node_id": node_id, "cluster_id": cluster, "findings": [], "members": [], "clusters": []});
+                    serde_json::from_value::<Health>(health).unwrap()
                 });
                 (
                     &endpoint,
@@ -296,7 +275,7 @@ mod tests {
             let health = combined((1..).zip(answers).map(answer).collect()).ok()?;
             Some(format!(
                 "{} by {}, {}",
-                health.state,
+                health.level.name(),
                 health.node_id,
                 health.findings.len()
             ))

@@ -1,41 +1,11 @@
 //! `concord cluster recover`: recovers a cluster without a quorum on its running nodes.
 
-use concord_core::options::CHANGE_TIMEOUT;
 use concord_core::plural::counted;
-use concord_remote::http::Request;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use concord_kv::interface::admin::{Recover, RecoveryAnswer};
 
 use crate::error::CliError;
 use crate::output::Out;
 use crate::session::Session;
-
-#[derive(Deserialize)]
-struct Recovery {
-    done: bool,
-    survivor: u64,
-    nodes: Vec<Node>,
-    missing_voters: Vec<Voter>,
-    lost_entries: u64,
-    #[serde(default)]
-    warnings: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct Node {
-    node_id: u64,
-    address: String,
-    voter: bool,
-    last_term: u64,
-    last_index: u64,
-    revision: u64,
-}
-
-#[derive(Deserialize)]
-struct Voter {
-    node_id: u64,
-    address: String,
-}
 
 pub(crate) async fn run(
     session: &mut Session,
@@ -43,20 +13,14 @@ pub(crate) async fn run(
     survivor: Option<u64>,
     discards_newer: bool,
 ) -> Result<(), CliError> {
-    let body = match discards_newer {
-        true => json!({ "confirm": is_confirmed, "survivor": survivor, "discard_newer": true }),
-        false => json!({ "confirm": is_confirmed, "survivor": survivor }),
+    let request = Recover {
+        confirm: is_confirmed,
+        survivor,
+        discard_newer: discards_newer,
     };
-    let request = Request::post("/api/v1/cluster/recover").json(&body);
-    let request = if is_confirmed { request } else { request.harmless() };
-    // The node waits for silent members, and then for the recovered cluster.
-    let client = session
-        .client
-        .with_timeout(session.client.timeout() + CHANGE_TIMEOUT);
-    let answer = client.send(&request.waiting(CHANGE_TIMEOUT)).await?;
-    let recovery: Recovery = answer.data()?;
+    let recovery = session.target.ask(request).await?;
     match session.out.is_json() {
-        true => session.out.json(&answer.data::<Value>()?)?,
+        true => session.out.body(&recovery)?,
         false => print(&mut session.out, &recovery)?,
     }
     session.out.flush()?;
@@ -69,7 +33,7 @@ pub(crate) async fn run(
     }
 }
 
-fn print(out: &mut Out, recovery: &Recovery) -> Result<(), CliError> {
+fn print(out: &mut Out, recovery: &RecoveryAnswer) -> Result<(), CliError> {
     let survivor = recovery.survivor;
     for node in &recovery.nodes {
         let role = if node.voter { "voter" } else { "no vote" };

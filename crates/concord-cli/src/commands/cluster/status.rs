@@ -3,14 +3,15 @@
 use std::io::Write as _;
 use std::time::Duration;
 
+use concord_kv::cluster::{ClusterStatus, MachineStatus, MemberDetails};
+use concord_kv::interface::admin::{GetStatus, ListMembers};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::args::ClientArgs;
 use crate::error::{CliError, Exit};
-use crate::output::{note, plain};
+use crate::output::{note, or_empty};
 use crate::session::Session;
-use concord_remote::http::Request;
 
 /// The pause before a node that is not ready is asked again.
 const READY_PAUSE: Duration = Duration::from_millis(100);
@@ -21,7 +22,7 @@ const RESTART_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) async fn ready(session: &mut Session, wait: Option<Duration>) -> Result<(), CliError> {
     let end = Instant::now() + wait.unwrap_or_default();
     let answer = loop {
-        match session.client.send(&Request::get("/ready")).await {
+        match session.target.ready().await {
             Ok(answer) => break answer,
             // A node sends no notification when it becomes ready, so it is polled.
             Err(error) if Exit::of(error.code()) == Exit::Unavailable && Instant::now() < end => {
@@ -66,106 +67,88 @@ pub(crate) async fn ready_of_directory(args: &ClientArgs, wait: Option<Duration>
 
 /// `concord status`
 pub(crate) async fn status(session: &mut Session) -> Result<(), CliError> {
-    let answer = session.client.send(&Request::get("/api/v1/status")).await?;
-    let status: Value = answer.data()?;
+    let (status, endpoint) = session.target.ask_with_endpoint(GetStatus).await?;
     if let Some(absence) = session.directory.as_ref().and_then(|it| it.absence()) {
         note(&format!(
             "{absence}. This is the status of the store as a command has opened it"
         ));
     }
     if session.out.is_json() {
-        return session.out.json(&status);
+        return session.out.body(&status);
     }
-    let facts = [
-        ("node", "/node_id"),
-        ("role", "/role"),
-        ("leader", "/leader"),
-        ("term", "/term"),
-        ("ready", "/ready"),
-        ("reason", "/reason"),
-        ("cluster", "/cluster_id"),
-        ("voters", "/voters/count"),
-        ("standbys", "/voters/standbys"),
-        ("failures tolerated", "/voters/failures_tolerated"),
-        ("version", "/version"),
-        ("machine version", "/machine/version"),
-        ("revision", "/revision"),
-        ("compact revision", "/compact_revision"),
-        ("keys", "/storage/keys"),
-        ("bytes", "/storage/bytes"),
-        ("bytes uncompressed", "/storage/raw_bytes"),
-        ("values compressed", "/storage/compressed_values"),
-        ("bytes of history", "/storage/history_bytes"),
-        ("size of data", "/storage/size/data_bytes"),
-        ("size of history", "/storage/size/history_bytes"),
-        ("size of log", "/log/bytes"),
-        ("size of snapshot", "/log/snapshot_bytes"),
-        ("size limit", "/storage/size/limit_bytes"),
-        ("log committed", "/log/commit"),
-        ("log applied", "/log/applied"),
-        ("snapshot upto", "/log/snapshot"),
-    ];
     if session.directory.is_none() {
-        session.out.facts([("endpoint", answer.endpoint)])?;
+        session.out.facts([("endpoint", endpoint)])?;
     }
-    let shown = facts.map(|(name, pointer)| (name, plain(status.pointer(pointer))));
-    session
-        .out
-        .facts(shown.into_iter().filter(|(_, value)| !value.is_empty()))?;
-    if let Some(line) = held_back(&status) {
+    let facts = facts(&status).into_iter();
+    session.out.facts(facts.filter(|(_, value)| !value.is_empty()))?;
+    if let Some(line) = held_back(&status.machine, &status.members) {
         session.out.line(line)?;
     }
-    let warnings = status
-        .get("warnings")
-        .and_then(Value::as_array)
-        .map(Vec::as_slice)
-        .unwrap_or_default();
-    warnings
-        .iter()
-        .try_for_each(|warning| session.out.line(format!("warning: {}", plain(Some(warning)))))
+    let mut warnings = status.warnings.iter();
+    warnings.try_for_each(|warning| session.out.line(format!("warning: {warning}")))
+}
+
+fn facts(status: &ClusterStatus) -> Vec<(&'static str, String)> {
+    let ClusterStatus {
+        voters, storage, log, ..
+    } = status;
+    vec![
+        ("node", status.node_id.to_string()),
+        ("role", status.role.clone()),
+        ("leader", or_empty(status.leader)),
+        ("term", status.term.to_string()),
+        ("ready", status.ready.to_string()),
+        ("reason", or_empty(status.reason.as_ref())),
+        ("cluster", or_empty(status.cluster_id.as_ref())),
+        ("voters", voters.count.to_string()),
+        ("standbys", voters.standbys.to_string()),
+        ("failures tolerated", voters.failures_tolerated.to_string()),
+        ("version", status.version.clone()),
+        ("machine version", status.machine.version.to_string()),
+        ("revision", status.revision.to_string()),
+        ("compact revision", status.compact_revision.to_string()),
+        ("keys", storage.keys.to_string()),
+        ("bytes", storage.bytes.to_string()),
+        ("bytes uncompressed", storage.raw_bytes.to_string()),
+        ("values compressed", storage.compressed_values.to_string()),
+        ("bytes of history", storage.history_bytes.to_string()),
+        ("size of data", storage.size.data_bytes.to_string()),
+        ("size of history", storage.size.history_bytes.to_string()),
+        ("size of log", log.bytes.to_string()),
+        ("size of snapshot", log.snapshot_bytes.to_string()),
+        ("size limit", or_empty(storage.size.limit_bytes)),
+        ("log committed", log.commit.to_string()),
+        ("log applied", log.applied.to_string()),
+        ("snapshot upto", log.snapshot.to_string()),
+    ]
 }
 
 /// Explains why the cluster does not use all features that this node supports.
-fn held_back(status: &Value) -> Option<String> {
-    let by = status.pointer("/machine/held_back_by")?.as_array()?;
-    if by.is_empty() {
+fn held_back(machine: &MachineStatus, members: &[MemberDetails]) -> Option<String> {
+    if machine.held_back_by.is_empty() {
         return None;
     }
-    let members = status.get("members").and_then(Value::as_array);
-    let nodes: Vec<String> = by
-        .iter()
-        .map(|node| {
-            let member = members.and_then(|all| all.iter().find(|one| one.get("node_id") == Some(node)));
-            let release = plain(member.and_then(|member| member.get("release")));
-            let reason = match release.as_str() {
-                "" => "no answer".to_owned(),
-                release => format!("release {release}"),
-            };
-            format!("node {} ({reason})", plain(Some(node)))
-        })
-        .collect();
-    let known = plain(status.pointer("/machine/known"));
+    let nodes = machine.held_back_by.iter().map(|node| {
+        let member = members.iter().find(|member| member.node_id == *node);
+        match member.and_then(|member| member.release.as_deref()) {
+            None | Some("") => format!("node {node} (no answer)"),
+            Some(release) => format!("node {node} (release {release})"),
+        }
+    });
     Some(format!(
-        "held back from machine version {known} by {}",
-        nodes.join(", ")
+        "held back from machine version {} by {}",
+        machine.known,
+        Vec::from_iter(nodes).join(", ")
     ))
 }
 
 /// `concord members`
 pub(crate) async fn members(session: &mut Session) -> Result<(), CliError> {
-    let answer: Value = session
-        .client
-        .send(&Request::get("/api/v1/cluster/members"))
-        .await?
-        .data()?;
+    let answer = session.target.ask(ListMembers).await?;
     if session.out.is_json() {
-        return session.out.json(&answer);
+        return session.out.body(&answer);
     }
-    let members = answer
-        .get("members")
-        .and_then(Value::as_array)
-        .map(Vec::as_slice)
-        .unwrap_or_default();
+    let members = answer.members;
     let mut head = vec![
         "NODE",
         "ROLE",
@@ -175,41 +158,38 @@ pub(crate) async fn members(session: &mut Session) -> Result<(), CliError> {
         "MACHINE",
         "ANSWERS",
     ];
-    let has_zones = members
-        .iter()
-        .any(|member| member.get("zone").is_some_and(Value::is_string));
+    let has_zones = members.iter().any(|member| member.zone.is_some());
     head.extend(has_zones.then_some("ZONE"));
     let rows = members.iter().map(|member| {
         let mut row = vec![
-            plain(member.get("node_id")),
+            member.node_id.to_string(),
             role(member).to_owned(),
-            plain(member.get("address")),
-            plain(member.get("lag_entries")),
-            plain(member.get("release")),
-            plain(member.get("machine")),
-            answers(member),
+            member.address.clone(),
+            or_empty(member.lag_entries),
+            or_empty(member.release.as_ref()),
+            or_empty(member.machine),
+            answers(member.answers, member.silent_ms),
         ];
-        row.extend(has_zones.then(|| plain(member.get("zone"))));
+        row.extend(has_zones.then(|| or_empty(member.zone.as_ref())));
         row
     });
     session.out.table(&head, rows)?;
     session.out.flush()?;
     // Notes go to standard error, because scripts read the table line by line.
     let mut notes = std::io::stderr();
-    let has_lag = |member: &Value| member.get("lag_entries").is_some_and(Value::is_number);
     if members.len() > 1
-        && !members.iter().any(has_lag)
-        && let Some(leader) = members.iter().find(|member| role(member) == "leader")
+        && members.iter().all(|member| member.lag_entries.is_none())
+        && let Some(leader) = members.iter().find(|member| member.leader)
     {
-        let node = plain(leader.get("node_id"));
+        let node = leader.node_id;
         writeln!(
             notes,
             "note: only the leader knows ENTRIES BEHIND; ask node {node}"
         )
         .ok();
     }
-    for member in members.iter().filter(|member| is_silent(member)) {
-        let node = plain(member.get("node_id"));
+    for member in members.iter().filter(|member| member.answers == Some(false)) {
+        let node = member.node_id;
         let note = match role(member) {
             "learner" | "replica" => "it has no vote",
             _ => "start it again, or replace it with `concord cluster replace`",
@@ -219,14 +199,9 @@ pub(crate) async fn members(session: &mut Session) -> Result<(), CliError> {
     Ok(())
 }
 
-fn is_silent(member: &Value) -> bool {
-    member.get("answers").and_then(Value::as_bool) == Some(false)
-}
-
 /// Returns whether a member answers the asked node. Empty if that node does not know.
-fn answers(member: &Value) -> String {
-    let silent = member.get("silent_ms").and_then(Value::as_u64);
-    match (member.get("answers").and_then(Value::as_bool), silent) {
+fn answers(answers: Option<bool>, silent_ms: Option<u64>) -> String {
+    match (answers, silent_ms) {
         (Some(true), _) => "yes".to_owned(),
         (Some(false), Some(silent)) => format!("no, for {} s", silent / 1_000),
         (Some(false), None) => "no".to_owned(),
@@ -234,56 +209,48 @@ fn answers(member: &Value) -> String {
     }
 }
 
-fn role(member: &Value) -> &'static str {
-    let is = |name: &str| member.get(name).and_then(Value::as_bool) == Some(true);
-    match (is("voter"), is("leader")) {
+fn role(member: &MemberDetails) -> &'static str {
+    match (member.voter, member.leader) {
         (_, true) => "leader",
         (true, false) => "voter",
-        (false, false) if is("replica") => "replica",
+        (false, false) if member.replica => "replica",
         (false, false) => "learner",
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     use super::*;
 
     /// An operator upgrades one of these members, and starts or removes the other.
     #[test]
     fn each_member_that_holds_the_cluster_back_has_a_reason() {
-        let status = json!({
-            "machine": {"known": 3, "held_back_by": [1, 2]},
-            "members": [
-                {"node_id": 1, "release": "0.1.0"},
-                {"node_id": 2, "release": null},
-                {"node_id": 3, "release": "0.2.0"},
-            ],
-        });
+        let member = |node_id: u64, release: Option<&str>| -> MemberDetails {
+            let member = json!({"node_id": node_id, "release": release, "address": "", "voter": true, "replica": false, "standby": false, "leader": false});
+            from_value(member).unwrap()
+        };
+        let members = [
+            member(1, Some("0.1.0")),
+            member(2, None),
+            member(3, Some("0.2.0")),
+        ];
+        let machine = |by: &[u64]| -> MachineStatus {
+            from_value(json!({"version": 2, "release": "0.1.0", "known": 3, "held_back_by": by})).unwrap()
+        };
         assert_eq!(
-            held_back(&status).unwrap(),
+            held_back(&machine(&[1, 2]), &members).unwrap(),
             "held back from machine version 3 by node 1 (release 0.1.0), node 2 (no answer)"
         );
-        assert_eq!(held_back(&json!({"machine": {"held_back_by": []}})), None);
+        assert_eq!(held_back(&machine(&[]), &members), None);
     }
 
     #[test]
     fn a_member_that_is_silent_shows() {
-        let shown = |member: Value| (answers(&member), is_silent(&member));
-        let cases = [
-            (json!({"answers": true, "silent_ms": 90}), ("yes", false)),
-            (
-                json!({"answers": false, "silent_ms": 45_900}),
-                ("no, for 45 s", true),
-            ),
-            (json!({"answers": false, "silent_ms": null}), ("no", true)),
-            (json!({"answers": null}), ("", false)),
-            // Nodes of older releases do not report this.
-            (json!({"silent_ms": 5}), ("", false)),
-        ];
-        for (member, (text, silent)) in cases {
-            assert_eq!(shown(member), (text.to_owned(), silent));
-        }
+        assert_eq!(answers(Some(true), Some(90)), "yes");
+        assert_eq!(answers(Some(false), Some(45_900)), "no, for 45 s");
+        assert_eq!(answers(Some(false), None), "no");
+        assert_eq!(answers(None, Some(5)), "");
     }
 }

@@ -39,8 +39,9 @@ const WIDTH: usize = 200;
 
 /// `concord top`
 pub(crate) async fn top(session: &mut Session, args: &TopArgs) -> Result<(), CliError> {
-    let nodes = nodes_of(session, args.interval);
-    let hot = args.hot.then(|| Hot::follow(&session.client));
+    let client = session.target.servers("/metrics")?.clone();
+    let nodes = nodes_of(&client, args.interval);
+    let hot = args.hot.then(|| Hot::follow(&client));
     if args.once || session.out.is_json() || !crate::output::is_watched() {
         return once(session, args, &nodes, hot).await;
     }
@@ -51,12 +52,9 @@ pub(crate) async fn top(session: &mut Session, args: &TopArgs) -> Result<(), Cli
 }
 
 /// Returns one client per endpoint, so that each answer describes the node at that endpoint.
-fn nodes_of(session: &Session, interval: Duration) -> Vec<Client> {
-    let patience = interval
-        .clamp(PATIENCE / 2, PATIENCE)
-        .min(session.client.timeout());
-    session
-        .client
+fn nodes_of(client: &Client, interval: Duration) -> Vec<Client> {
+    let patience = interval.clamp(PATIENCE / 2, PATIENCE).min(client.timeout());
+    client
         .each()
         .into_iter()
         .map(|client| client.with_timeout(patience))
@@ -134,7 +132,7 @@ async fn live(
             Some(Key::Hot) => {
                 hot = match hot {
                     Some(_) => None,
-                    None => Some(Hot::follow(&session.client)),
+                    None => Some(Hot::follow(session.target.servers("/metrics")?)),
                 };
             }
             Some(Key::Redraw) | None => {}

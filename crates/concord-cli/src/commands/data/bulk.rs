@@ -1,7 +1,6 @@
 //! Commands for several keys, each sent as one request at one revision.
 //!
-//! The input of `put-many` and `txn` is the JSON of an HTTP request, which a node reads and checks. So these two use
-//! the HTTP routes.
+//! The input of `put-many` and `txn` is the JSON of an HTTP request, which the handler of its route reads and checks.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,6 @@ use concord_http::json::in_page;
 use concord_kv::read::GetMany;
 use concord_kv::txn::{self, StepResult};
 use concord_kv::{Concord, Error, ErrorKind};
-use concord_remote::http::Request;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -27,8 +25,6 @@ use crate::input::name_of;
 use crate::output::records::Listing;
 use crate::output::{Out, plain};
 use crate::session::Session;
-
-pub(super) const BULK: &str = "/api/v1/kv/bulk";
 
 /// `concord get` with several keys. Prints the existing records, then reports absent keys as an error.
 pub(super) async fn get(Session { db, out, .. }: &mut Session, args: &GetArgs) -> Result<(), CliError> {
@@ -170,10 +166,11 @@ pub(crate) async fn put(session: &mut Session, args: &PutManyArgs) -> Result<(),
         session.out.hint(&format!("the input is incomplete: {gap}"))?;
     }
     lines.count_down();
-    let request = Request::post(BULK)
-        .body("application/json", operations(lines.records()).into())
-        .idempotent(args.idempotency.idempotency_key.as_ref());
-    let sent = session.client.send(&request).await;
+    let key = args.idempotency.idempotency_key.as_ref();
+    let sent = session
+        .target
+        .put_many(operations(lines.records()).into(), key)
+        .await;
     let answer: Value = sent.map_err(|error| lines.placed(error))?.data()?;
     session
         .out
@@ -192,10 +189,8 @@ pub(crate) async fn txn(session: &mut Session, args: &TxnArgs) -> Result<(), Cli
     // The node reports a body that is invalid.
     let has_failure =
         serde_json::from_slice(&body).is_ok_and(|branches: Branches| branches.failure.is_some());
-    let request = Request::post("/api/v1/txn")
-        .body("application/json", body)
-        .idempotent(args.idempotency.idempotency_key.as_ref());
-    let answer: Value = session.client.send(&request).await?.data()?;
+    let key = args.idempotency.idempotency_key.as_ref();
+    let answer: Value = session.target.txn(body, key).await?.data()?;
     let held = answer.get("succeeded").and_then(Value::as_bool) == Some(true);
     let printed = print_txn(&mut session.out, &answer, held).and_then(|()| session.out.flush());
     if held || has_failure {

@@ -28,14 +28,13 @@ use serde_json::json;
 
 pub(crate) use self::export::export;
 use crate::args::ImportArgs;
-use crate::commands::data::bulk::BULK;
 use crate::commands::data::lines::{Lines, Records, Selection, operations};
 use crate::commands::options::{Given as _, once};
 use crate::error::CliError;
 use crate::output::Out;
 use crate::output::progress::Progress;
 use crate::session::Session;
-use concord_remote::http::{ClientError, Request};
+use concord_remote::http::ClientError;
 
 /// The size in bytes at which a batch is sent.
 const BATCH_BYTES: usize = 4 << 20;
@@ -282,8 +281,7 @@ impl Sender {
             if part.is_empty() {
                 return Ok(count);
             }
-            let request = Request::post(BULK).body("application/json", operations(&part).into());
-            match session.client.send(&request.idempotent(None)).await {
+            match session.target.put_many(operations(&part).into(), None).await {
                 Ok(_) => return Ok(count),
                 Err(error) if part.len() > 1 && is_too_large(&error) => {
                     self.bytes_max = part.iter().map(String::len).sum::<usize>() / 2;

@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use concord_http::json::HolderBody;
 use concord_kv::interface::recipes::Kind;
+use concord_kv::interface::report::NamesAnswer;
 use concord_kv::recipes::Holder;
 use serde_json::json;
 
@@ -12,7 +13,7 @@ use super::supervisor::Supervisor;
 use crate::args::{CampaignArgs, ClientArgs, ElectionCommand};
 use crate::error::CliError;
 use crate::output::records::value_cell;
-use crate::output::{self, Out, cell, plain};
+use crate::output::{self, Out, cell};
 use crate::session::Session;
 
 /// `concord election ...`
@@ -71,19 +72,26 @@ fn print(out: &mut Out, leader: Option<&Holder>) -> Result<(), CliError> {
     out.flush()
 }
 
-/// Uses the HTTP route, because the handle has no list of elections.
 async fn list(session: &mut Session) -> Result<(), CliError> {
-    let all = session.list("/api/v1/elections", "names").await?;
+    let mut all = Vec::new();
+    let mut after = None;
+    loop {
+        let page = session.target.elections(after).await?;
+        all.extend(page.names);
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
     if session.out.is_json() {
-        return session.out.json(&json!({ "names": all, "next": null }));
+        return session.out.body(&NamesAnswer::new(all, None));
     }
     let rows = all.iter().map(|one| {
-        let column = |name| cell(&plain(one.get(name)));
         vec![
-            column("name"),
-            column("token"),
-            column("lease"),
-            column("waiting"),
+            cell(&one.name),
+            one.token.to_string(),
+            one.lease.to_string(),
+            one.waiting.to_string(),
         ]
     });
     session

@@ -1,8 +1,8 @@
 //! `concord lock list`: the locks that are held, each with its holder and its queue.
 //!
-//! It uses the HTTP routes, because the handle has no list of locks. Each lock is read at a revision of its own.
+//! Each lock is read at a revision of its own.
 
-use concord_remote::http::{Request, encode};
+use concord_kv::interface::report::NameBody;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
@@ -10,34 +10,25 @@ use crate::error::CliError;
 use crate::output::{cell, plain};
 use crate::session::Session;
 
-const LOCKS: &str = "/api/v1/locks";
 /// How many locks are read at the same time.
 const READS_MAX: usize = 16;
 
 pub(super) async fn list(
-    Session { client, out, .. }: &mut Session,
+    Session { target, out, .. }: &mut Session,
     prefix: Option<&str>,
 ) -> Result<(), CliError> {
-    let (client, mut after) = (&*client, None);
+    let target = &*target;
+    let mut after = None;
     loop {
-        let request = Request::get(LOCKS)
-            .query("prefix", prefix)
-            .query("after", after.as_ref());
-        let page: Value = client.send(&request.query("all", Some(true))).await?.data()?;
-        let read = async |name: &Value| {
-            let path = format!("{LOCKS}/{}", encode(&plain(name.get("name"))));
-            let etcd = name.get("etcd").and_then(Value::as_bool);
-            let mut lock = client
-                .send(&Request::get(path).query("etcd", etcd))
-                .await?
-                .data::<Value>();
-            if let (Ok(Value::Object(lock)), Some(etcd)) = (&mut lock, etcd) {
-                lock.insert("etcd".to_owned(), etcd.into());
+        let page = target.locks(prefix, after.clone()).await?;
+        let read = async |held: &NameBody| {
+            let mut lock = target.lock(held.name.clone(), held.etcd).await?.data::<Value>();
+            if let (Ok(Value::Object(lock)), true) = (&mut lock, held.etcd) {
+                lock.insert("etcd".to_owned(), true.into());
             }
             lock
         };
-        let names = items(&page, "names");
-        let mut locks: Vec<Value> = stream::iter(names)
+        let mut locks: Vec<Value> = stream::iter(&page.names)
             .map(read)
             .buffered(READS_MAX)
             .try_collect()
@@ -50,7 +41,7 @@ pub(super) async fn list(
             (false, None) => out.table(&head, locks.iter().flat_map(rows))?,
             (false, Some(_)) => out.table(&[], locks.iter().flat_map(rows))?,
         }
-        after = page.get("next").and_then(Value::as_str).map(str::to_owned);
+        after = page.next;
         if after.is_none() {
             return Ok(());
         }

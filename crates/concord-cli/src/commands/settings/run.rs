@@ -47,7 +47,7 @@ fn sources_of(client: &ClientArgs, session: Option<&Session>) -> Vec<String> {
         let absolute = path::absolute(dir).unwrap_or_else(|_| dir.clone());
         return vec![absolute.components().collect::<PathBuf>().display().to_string()];
     }
-    let mut endpoints = session.map_or_else(Vec::new, |session| session.client.endpoints().to_vec());
+    let mut endpoints = session.map_or_else(Vec::new, |session| session.target.endpoints().to_vec());
     endpoints.sort();
     endpoints
 }

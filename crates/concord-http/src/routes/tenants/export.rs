@@ -22,7 +22,7 @@ const CHUNK_TENANTS: usize = 256;
 /// The format of the export.
 #[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ExportFormat {
+pub enum ExportFormat {
     /// One JSON object on each line.
     #[default]
     Jsonl,
@@ -37,7 +37,7 @@ pub(crate) enum ExportFormat {
 pub(crate) struct ExportParams {
     /// `jsonl` (default) or `csv`.
     #[param(inline)]
-    format: ExportFormat,
+    pub(crate) format: ExportFormat,
 }
 
 /// A line of the export. The fields and their order are stable. Later versions can add fields at the end.

@@ -73,10 +73,6 @@ pub enum RestoredPolicy {
     Backup,
 }
 
-concord_core::wire_enums! {
-    RestoredPolicy { 0 Unstated, 1 Current, 2 Backup }
-}
-
 /// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -181,16 +177,16 @@ impl Backups<'_> {
         let backup = BackupInfo::new(name, &file);
         let plan = async |node: Node<Store>| {
             self.check_origin(&node, &file, options).await?;
-            let budget = self.node()?.service().budget().clone();
+            let budget = self.node.service().budget().clone();
             let read = file.clone();
             let (restored, _memory) = blocking(move || access::reserved_policy_of(&read, &budget)).await??;
-            let deadline = Instant::now() + self.node()?.request_timeout();
+            let deadline = Instant::now() + self.node.request_timeout();
             let current = node.read(ReadConsistency::Leader, deadline).await?.view.clone();
             let keeps_policy = access::keeps_policy(options.policy, &file, &current);
-            access::judge(self.node()?, (current, restored), options.policy, keeps_policy).await
+            access::judge(self.node, (current, restored), options.policy, keeps_policy).await
         };
         let facts = what("plan_restore", Some(name));
-        let (access, _) = self.node()?.administer(AdminAction::Backup, facts, plan).await?;
+        let (access, _) = self.node.administer(AdminAction::Backup, facts, plan).await?;
         Ok(RestorePlan { backup, access })
     }
 
@@ -213,7 +209,7 @@ impl Backups<'_> {
     /// Writes the audit record of a restore that is rejected before it starts.
     async fn refuse_restore<T>(&self, error: Error) -> Result<T, Error> {
         let refuse = async |_: Node<Store>| Err(error);
-        self.node()?
+        self.node
             .administer(AdminAction::Restore, Vec::new(), refuse)
             .await
     }
@@ -226,7 +222,7 @@ impl Backups<'_> {
     /// Those of a read.
     pub async fn restore_progress(&self) -> Result<Option<RestoreProgress>, Error> {
         let progress = async |_: Node<Store>| {
-            let status = self.node()?.service().restore_status();
+            let status = self.node.service().restore_status();
             Ok(status.map(|status| RestoreProgress {
                 pieces: status.pieces,
                 is_complete: status.is_complete,
@@ -234,22 +230,20 @@ impl Backups<'_> {
             }))
         };
         let facts = what("restore_progress", None);
-        self.node()?
-            .administer(AdminAction::Backup, facts, progress)
-            .await
+        self.node.administer(AdminAction::Backup, facts, progress).await
     }
 
     /// A node runs one restore at a time.
     fn restore_turn(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Error> {
-        self.node()?
+        self.node
             .service()
             .restore_turn()
             .ok_or_else(|| Error::new(ErrorKind::Overloaded, "this node is already restoring a backup"))
     }
 
     async fn permit_restore(&self) -> Result<(), Error> {
-        let (caller, timeout) = (self.node()?.caller(), self.node()?.request_timeout());
-        let service = self.node()?.service();
+        let (caller, timeout) = (self.node.caller(), self.node.request_timeout());
+        let service = self.node.service();
         match service.permit(caller, AdminAction::Restore, timeout).await {
             Ok(()) => Ok(()),
             Err(refused) => self.refuse_restore(refused).await,
@@ -282,7 +276,7 @@ impl Backups<'_> {
             } else if node.status().cluster_id != Some(file.header().cluster_id) {
                 restore = restore.of_other_cluster();
             }
-            let concord = self.node()?;
+            let concord = self.node;
             let restoring = Restoring {
                 concord,
                 restore,
@@ -291,10 +285,7 @@ impl Backups<'_> {
             };
             restoring.run(&node, file).await
         };
-        let (revision, access) = self
-            .node()?
-            .administer(AdminAction::Restore, facts, restore)
-            .await?;
+        let (revision, access) = self.node.administer(AdminAction::Restore, facts, restore).await?;
         tracing::warn!(name, %revision, "restored a backup: the cluster now has the data of the backup");
         let (revived, old_secrets) = (access.tokens.revived.len(), access.tokens.old_secrets.len());
         let gained_rights = access.tokens.gained_rights.len();
@@ -306,7 +297,7 @@ impl Backups<'_> {
                 "the restore has made tokens, their old secrets or their old rights valid again"
             );
         }
-        let service = self.node()?.service();
+        let service = self.node.service();
         service.telemetry().emit(|| Event::BackupRestored {
             revision,
             keys: service.node().published().view.statistics().usage.keys,
@@ -319,12 +310,8 @@ impl Backups<'_> {
     }
 
     async fn keeps_policy(&self, file: &BackupFile, options: RestoreOptions) -> Result<bool, Error> {
-        let deadline = Instant::now() + self.node()?.request_timeout();
-        let latest = self
-            .node()?
-            .service()
-            .node()
-            .read(ReadConsistency::Leader, deadline);
+        let deadline = Instant::now() + self.node.request_timeout();
+        let latest = self.node.service().node().read(ReadConsistency::Leader, deadline);
         Ok(access::keeps_policy(options.policy, file, &latest.await?.view))
     }
 
@@ -337,7 +324,7 @@ impl Backups<'_> {
     ) -> Result<(), Error> {
         let (ours, theirs) = (node.status().cluster_id, file.header().cluster_id);
         if theirs == IMPORT_CLUSTER_ID {
-            let deadline = Instant::now() + self.node()?.request_timeout();
+            let deadline = Instant::now() + self.node.request_timeout();
             check_import(&node.read(ReadConsistency::Leader, deadline).await?.view, options)?;
         } else if ours != Some(theirs) && !options.other_cluster {
             let ours = ours.unwrap_or_default();
@@ -361,7 +348,7 @@ impl Backups<'_> {
         let (whole, first) = (file.clone(), file.clone());
         blocking(move || whole.verify(|_| {})).await??;
         let needed = blocking(move || machine_of(&first)).await??;
-        let deadline = Instant::now() + self.node()?.request_timeout();
+        let deadline = Instant::now() + self.node.request_timeout();
         let ours = || node.status().machine.version;
         wait_for_machine(ours, needed, deadline).await?;
         wait_for_kept_locks(ours).await;
@@ -605,7 +592,7 @@ impl<'a> Backups<'a> {
     pub async fn receive(&'a self) -> Result<Arriving<'a>, Error> {
         let turn = self.restore_turn()?;
         self.permit_restore().await?;
-        let directory = self.node()?.service().backups().arriving().await?.to_path_buf();
+        let directory = self.node.service().backups().arriving().await?.to_path_buf();
         let name = format!(
             "{}{:032x}{}",
             ARRIVING.0,
@@ -613,7 +600,7 @@ impl<'a> Backups<'a> {
             ARRIVING.1
         );
         let path = directory.join(name);
-        let (opened, data_dir) = (path.clone(), self.node()?.running().data_dir().to_owned());
+        let (opened, data_dir) = (path.clone(), self.node.running().data_dir().to_owned());
         let file = blocking(move || {
             let failed = |error| StorageError::io("create", &opened, 0, error);
             // A data directory that was moved must not be created again.

@@ -224,7 +224,7 @@ impl Schedule {
             Backups::report(concord, &Err(error.clone()), began);
             return Err(error);
         }
-        let made = Backups::of(Some(concord)).create().await?;
+        let made = Backups::of(concord).create().await?;
         tracing::info!(name = made.name, revision = %made.revision, "created a scheduled backup");
         self.newest = Some(made.created_at);
         self.replaced_at = std::mem::take(&mut self.is_replacing).then_some(began);

@@ -53,7 +53,7 @@ pub(super) async fn check_room(node: &LocalNode) -> Result<(), Error> {
             count: location.keep_count,
             days: location.keep_days,
         };
-        if !Backups::of(Some(node)).apply_retention(keep).await.is_empty() {
+        if !Backups::of(node).apply_retention(keep).await.is_empty() {
             reason = shortage(node).await?;
         }
     }
@@ -196,7 +196,7 @@ mod tests {
         config.backup.keep_count = Some(2);
         let node = crate::open_with(config, Arc::new(disk.clone())).await.unwrap();
         let names = async || {
-            let listed = Backups::of(Some(&node)).list().await.unwrap();
+            let listed = Backups::of(&node).list().await.unwrap();
             Vec::from_iter(listed.into_iter().map(|backup| backup.name))
         };
         eventually("the node is ready", async || {
@@ -204,7 +204,7 @@ mod tests {
         })
         .await;
         // These apply no retention themselves.
-        let by_hand = Backups::of(Some(&node)).consistency(ReadConsistency::Eventual);
+        let by_hand = Backups::of(&node).consistency(ReadConsistency::Eventual);
         let mut made = Vec::new();
         for _ in 0..3 {
             made.push(by_hand.create().await.unwrap().name);

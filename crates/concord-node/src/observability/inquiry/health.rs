@@ -60,7 +60,6 @@ const TRAVEL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How serious a finding is, in rising order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum HealthLevel {
     /// Nothing needs attention.
     Ok,

@@ -13,8 +13,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use concord_kv::config::AuditConfig;
+use concord_kv::interface::admin::GetSize;
 use concord_kv::interface::directory;
-use concord_kv::interface::report::Report;
 use concord_kv::{Concord, Config};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -250,10 +250,8 @@ impl Scene {
         for key in names.into_iter().chain(["old", "last"].map(str::to_owned)) {
             keys.extend(db.exists(&key).await.unwrap().data.then_some(key));
         }
-        let report = async |report| -> Value {
-            serde_json::from_str(db.report(report, None).await.unwrap().0.get()).unwrap()
-        };
-        let (size, health) = (report(Report::Size).await, report(Report::Health).await);
+        let size: Value = serde_json::to_value(db.administer(GetSize).await.unwrap()).unwrap();
+        let health = serde_json::to_value(db.health().await.unwrap()).unwrap();
         db.shutdown().await.unwrap();
         let mut findings = health["findings"].as_array().unwrap().iter();
         let has_archive = findings.any(|found| found["check"] == "archive" && found["level"] == "ok");

@@ -14,12 +14,13 @@ use futures::stream::{self, LocalBoxStream, StreamExt as _, TryStreamExt as _};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::{BACKUPS, described, encryption, key_id, keys, place, storage};
+use super::{described, encryption, key_id, keys, place, storage};
 use crate::args::{Consistency, CreateBackupArgs};
 use crate::error::CliError;
 use crate::input::Binary;
 use crate::output::progress::Progress;
 use crate::session::Session;
+use crate::target::{BACKUPS, Target};
 use crate::{input, os, temporary_file};
 
 /// The longest chain of symbolic links that is followed, as in Linux.
@@ -193,17 +194,17 @@ async fn pieces(
     refuses_key: bool,
 ) -> Result<LocalBoxStream<'static, Result<Bytes, CliError>>, CliError> {
     // A stream of HTTP can only break off. That of a guest also has the cause.
-    if session.directory.is_some() {
+    let Target::Servers(client) = &session.target else {
         if refuses_key {
             keys::check_none_in_cluster(session, None).await?;
         }
         let consistency = consistency.unwrap_or(Consistency::Leader).into();
-        let (_, _, pieces) = session.db.stream_backup(consistency).await?;
-        return Ok(pieces.err_into().boxed_local());
-    }
+        let made = session.db.backups().consistency(consistency).stream().await?;
+        return Ok(made.into_pieces().err_into().boxed_local());
+    };
     let request =
         Request::get(format!("{BACKUPS}/now")).query("consistency", consistency.map(Consistency::name));
-    let download = session.client.download(&request).await?;
+    let download = client.download(&request).await?;
     if refuses_key {
         keys::check_none_in_cluster(session, download.header(BACKUP_KEY)).await?;
     }

@@ -6,15 +6,14 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use concord_kv::interface::admin::{GetStatus, ListBackups};
 use concord_raft::backup::EncryptionKeys;
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
 use concord_remote::api::header::NO_BACKUP_KEY;
-use concord_remote::http::Request;
-use serde_json::{Value, json};
+use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::{BACKUPS, patient};
 use crate::args::{EncryptionArgs, Output};
 use crate::error::CliError;
 use crate::output::Out;
@@ -35,19 +34,11 @@ pub(super) fn are_given(args: &EncryptionArgs) -> bool {
 /// Returns the id of the key with which a node encrypts its backups, if it has one.
 pub(super) async fn of_cluster(session: &Session) -> Result<Option<String>, CliError> {
     // The status comes first, because it needs no working bucket. A token with only `admin` may not read it.
-    let (answer, field) = match session.client.send(&Request::get("/api/v1/status")).await {
+    match session.target.ask(GetStatus).await {
         Err(error) if error.code() == "forbidden" => {
-            let client = patient(&session.client).await?;
-            (client.send(&Request::get(BACKUPS)).await?, "key_id")
+            Ok(session.target.patient().await?.ask(ListBackups).await?.key_id)
         }
-        answer => (answer?, "backup_key_id"),
-    };
-    match answer.data::<Value>()?.get(field) {
-        Some(id) => Ok(id.as_str().map(str::to_owned)),
-        None => Err(CliError::request(
-            "unsupported",
-            "this node tells only a token with `read` on all keys whether it encrypts its backups",
-        )),
+        status => Ok(status?.backup_key_id),
     }
 }
 

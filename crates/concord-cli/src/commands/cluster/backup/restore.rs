@@ -7,23 +7,29 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_core::Revision;
 use concord_core::plural::counted;
+use concord_http::Direct;
+use concord_kv::Error;
+use concord_kv::backup::{AccessChanges, RestoredBackup};
+use concord_kv::interface::admin::{
+    GetRestoreProgress, GetStatus, ListBackups, ProgressAnswer, RestoreBackup, RestoreParams,
+};
 use concord_kv::interface::backup_policy;
 use concord_raft::StorageError;
 use concord_raft::backup::{BackupBytes, BackupFile};
-use futures::stream;
-use serde_json::{Value, json};
+use concord_remote::http::ClientError;
+use futures::stream::{self, StreamExt as _};
 
-use super::tokens::{self, Access};
-use super::{BACKUPS, archive, described, patient, state_of, storage};
+use super::{Summary, archive, storage, time, tokens};
 use crate::args::RestoreArgs;
 use crate::error::CliError;
 use crate::escape::shown;
 use crate::input::is_standard;
+use crate::output::or_empty;
 use crate::output::progress::Progress;
-use crate::output::{moment, plain};
 use crate::session::Session;
-use concord_remote::http::{Answer, Client, ClientError, Request, encode};
+use crate::target::Target;
 
 const PIECE_BYTES: usize = 256 << 10;
 /// The interval between two requests for the progress.
@@ -47,44 +53,43 @@ pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result
         false => Some(checked(args).await.map_err(|error| with_place(error, args))?),
     };
     let backup = match &file {
-        Some(file) => described(file),
+        Some(file) => Some(Summary::from(file)),
         None => listed(session, args).await,
     };
-    let client = patient(&session.client).await?;
-    let planned = plan(&client, args, file.clone(), &backup)
+    let target = session.target.patient().await?;
+    let planned = plan(&target, args, file.clone(), backup)
         .await
         .map_err(with_option)?;
     let warnings = match &planned {
-        Some(access) => access.warnings(),
+        Some(access) => tokens::warnings(access),
         None => Vec::from_iter(args.restore_policy.then(tokens::unknown)),
     };
     warnings
         .iter()
         .try_for_each(|warning| session.out.hint(warning))?;
     if !args.yes && std::io::stdin().is_terminal() {
-        confirm(session, args, &backup).await?;
+        confirm(session, args, backup).await?;
     }
-    let answer = send(&client, args, (file, &backup), Mode::Restore).await;
+    let answer = send(&target, args, (file, backup), Mode::Restore).await;
     let answer = answer.map_err(with_option)?;
     if session.out.is_json() {
-        session.out.json(&answer)?;
+        session.out.body(&answer)?;
     } else {
         session.out.line(format!(
             "restored the backup of revision {} at revision {}",
-            plain(answer.pointer("/backup/revision")),
-            plain(answer.get("revision"))
+            answer.backup.revision, answer.revision
         ))?;
-        let state = state_of(answer.get("backup").unwrap_or(&backup));
+        let state = Summary::from(&answer.backup).state();
         session.out.hint(&format!("the restored state is {state}"))?;
     }
     // Tokens may have changed since the plan.
-    let access = access_in(&answer).unwrap_or_default();
+    let access = answer.access;
     if access.keeps_policy && !args.keep_policy {
         let kept =
             "the cluster has kept its tokens, roles and tenants; --restore-policy brings those of the backup";
         session.out.hint(kept)?;
     }
-    let mut later = access.warnings();
+    let mut later = tokens::warnings(&access);
     later.retain(|warning| !warnings.contains(warning));
     later.iter().try_for_each(|warning| session.out.hint(warning))
 }
@@ -92,11 +97,11 @@ pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result
 /// Asks the node what the restore would do to access. Returns `None` if the node is too old for that, or the policy of
 /// the backup too large.
 async fn plan(
-    client: &Client,
+    target: &Target,
     args: &RestoreArgs,
     file: Option<BackupFile>,
-    backup: &Value,
-) -> Result<Option<Access>, CliError> {
+    backup: Option<Summary>,
+) -> Result<Option<AccessChanges>, CliError> {
     // The node needs only the policy, so a large backup is not sent twice.
     let shorten = |file: BackupFile| {
         let policy = backup_policy(&file)?;
@@ -106,15 +111,11 @@ async fn plan(
     let Ok(short) = short.await.map_err(unread)? else {
         return Ok(None);
     };
-    match send(client, args, (short, backup), Mode::Plan).await {
-        Ok(answer) => Ok(access_in(&answer)),
+    match send(target, args, (short, backup), Mode::Plan).await {
+        Ok(answer) => Ok(Some(answer.access)),
         Err(error) if error.code() == "invalid_request" && reason_of(&error).is_none() => Ok(None),
         Err(error) => Err(error),
     }
-}
-
-fn access_in(answer: &Value) -> Option<Access> {
-    serde_json::from_value(answer.get("access")?.clone()).ok()
 }
 
 /// Returns why the node refuses this backup.
@@ -152,48 +153,26 @@ fn with_option(mut error: CliError) -> CliError {
     error
 }
 
-fn name_on_node(args: &RestoreArgs) -> String {
-    encode(&args.file.to_string_lossy())
-}
-
-/// Returns the description of a backup on the asked node. Null if the node does not provide one. It may still
+/// Returns the description of a backup on the asked node. `None` if the node does not provide one. It may still
 /// be able to restore the backup.
-async fn listed(session: &Session, args: &RestoreArgs) -> Value {
-    let answer = async {
-        let answer = patient(&session.client)
-            .await?
-            .send(&Request::get(BACKUPS))
-            .await?;
-        answer.data::<Value>()
-    };
-    let mut answer = answer.await.unwrap_or_default();
+async fn listed(session: &Session, args: &RestoreArgs) -> Option<Summary> {
+    let answer = session.target.patient().await.ok()?.ask(ListBackups).await.ok()?;
     let name = args.file.to_string_lossy();
-    let backups = answer.get_mut("backups").and_then(Value::as_array_mut);
-    let backup = backups
-        .into_iter()
-        .flatten()
-        .find(|backup| plain(backup.get("name")) == name);
-    backup
-        .and_then(|backup| backup.get_mut("backup"))
-        .map(Value::take)
-        .unwrap_or_default()
+    let listed = answer.backups.iter().find(|backup| backup.name == name)?;
+    listed.backup.as_ref().ok().map(Summary::from)
 }
 
 /// Asks for confirmation on a terminal before current data is replaced. Programs are not asked.
-async fn confirm(session: &Session, args: &RestoreArgs, backup: &Value) -> Result<(), CliError> {
+async fn confirm(session: &Session, args: &RestoreArgs, backup: Option<Summary>) -> Result<(), CliError> {
     let mut terminal = std::io::stderr();
     if !terminal.is_terminal() {
         let message =
             "this replaces all data of the cluster, and there is no terminal for a confirmation: use --yes";
         return Err(CliError::Usage(message.to_owned()));
     }
-    let answer = session.client.send(&Request::get("/api/v1/status")).await?;
-    let question = question(
-        &answer.endpoint,
-        &answer.data()?,
-        &args.file.to_string_lossy(),
-        backup,
-    );
+    let (status, endpoint) = session.target.ask_with_endpoint(GetStatus).await?;
+    let now = (status.revision, status.storage.keys);
+    let question = question(&endpoint, now, &args.file.to_string_lossy(), backup);
     let failed = |error| CliError::io("cannot ask for a confirmation", error);
     write!(terminal, "{question}").map_err(failed)?;
     terminal.flush().map_err(failed)?;
@@ -207,69 +186,69 @@ async fn confirm(session: &Session, args: &RestoreArgs, backup: &Value) -> Resul
     }
 }
 
-fn question(endpoint: &str, status: &Value, name: &str, backup: &Value) -> String {
-    let now = |pointer| plain(status.pointer(pointer));
-    let then = |pointer| plain(backup.pointer(pointer));
+fn question(
+    endpoint: &str,
+    (revision, keys): (Revision, u64),
+    name: &str,
+    backup: Option<Summary>,
+) -> String {
     let mut described = shown(name);
-    if !backup.is_null() {
-        let made_at = moment(backup.get("created_at").and_then(Value::as_u64));
-        let (revision, keys) = (then("/revision"), counted(then("/counts/keys"), "key"));
-        described.push_str(&format!(": revision {revision}, {keys}, created at {made_at}"));
+    if let Some(backup) = backup {
+        let keys = counted(or_empty(backup.keys), "key");
+        let made_at = time(backup.created_at);
+        described.push_str(&format!(
+            ": revision {}, {keys}, created at {made_at}",
+            backup.revision
+        ));
     }
     format!(
-        "This replaces all data of the cluster at {endpoint}: revision {}, {} and the history.\n\
+        "This replaces all data of the cluster at {endpoint}: revision {revision}, {} and the history.\n\
          The new data is the backup {described}.\n\
          To be able to undo this, create a backup first: concord backup create --to FILE\n\
          Type yes to continue: ",
-        now("/revision"),
-        counted(now("/storage/keys"), "key"),
+        counted(keys, "key"),
     )
 }
 
 /// Sends a request for a restore. Without a file, the backup is on the node.
 async fn send(
-    client: &Client,
+    target: &Target,
     args: &RestoreArgs,
-    (file, backup): (Option<BackupFile>, &Value),
+    (file, backup): (Option<BackupFile>, Option<Summary>),
     mode: Mode,
-) -> Result<Value, CliError> {
-    let mut options = vec![
-        ("keep_policy", args.keep_policy),
-        ("restore_policy", args.restore_policy),
-        ("other_cluster", args.other_cluster),
-    ];
-    options.push(("dry_run", mode == Mode::Plan));
-    options.retain(|(_, is_set)| *is_set);
+) -> Result<RestoredBackup, CliError> {
+    let params = RestoreParams {
+        keep_policy: args.keep_policy,
+        restore_policy: args.restore_policy,
+        other_cluster: args.other_cluster,
+        dry_run: mode == Mode::Plan,
+    };
     let Some(file) = file else {
-        let body = options.iter().map(|(name, _)| ((*name).to_owned(), json!(true)));
-        let request = Request::post(format!("{BACKUPS}/{}/restore", name_on_node(args)));
-        let request = request.json(&Value::Object(body.collect()));
-        return Ok(watched(client, client.send(&request), None, backup)
-            .await?
-            .data()?);
+        let request = RestoreBackup {
+            name: args.file.to_string_lossy().into_owned(),
+            is_upload: false,
+            options: params.options().map_err(Direct::refusal)?,
+            dry_run: params.dry_run,
+        };
+        return Ok(watched(target, target.ask(request), None, backup).await?);
     };
     let file_bytes = file.file_bytes();
     let reading = tokio::task::spawn_blocking(move || file.bytes().map_err(storage));
     let bytes = reading.await.map_err(unread)??;
-    let request = Request::post(format!("{BACKUPS}/restore"));
-    let request = options
-        .iter()
-        .fold(request, |request, (name, _)| request.query(name, Some("true")));
     let sent = Arc::new(AtomicU64::new(0));
-    let body = || {
+    let pieces = || {
         sent.store(0, Ordering::Relaxed);
         let start = (bytes.clone(), 0_u64, Arc::clone(&sent));
-        reqwest::Body::wrap_stream(stream::try_unfold(start, |(bytes, offset, sent)| async move {
+        let pieces = stream::try_unfold(start, |(bytes, offset, sent)| async move {
             let piece = piece(bytes.clone(), offset).await?;
             let end = offset.saturating_add(piece.len() as u64);
             sent.store(end, Ordering::Relaxed);
-            Ok::<_, StorageError>((!piece.is_empty()).then_some((piece, (bytes, end, sent))))
-        }))
+            Ok::<_, Error>((!piece.is_empty()).then_some((piece, (bytes, end, sent))))
+        });
+        pieces.boxed()
     };
-    let upload = client.upload(&request, body, client.timeout());
-    Ok(watched(client, upload, Some((&sent, file_bytes)), backup)
-        .await?
-        .data()?)
+    let upload = target.upload(pieces, params, target.timeout());
+    Ok(watched(target, upload, Some((&sent, file_bytes)), backup).await?)
 }
 
 /// Verifies the backup before it is sent.
@@ -299,14 +278,14 @@ async fn piece(bytes: BackupBytes, offset: u64) -> Result<Bytes, StorageError> {
 
 /// Waits for the answer. Shows the progress meanwhile if the output is a terminal.
 async fn watched(
-    client: &Client,
-    answer: impl Future<Output = Result<Answer, ClientError>>,
+    target: &Target,
+    answer: impl Future<Output = Result<RestoredBackup, ClientError>>,
     sending: Option<(&AtomicU64, u64)>,
-    backup: &Value,
-) -> Result<Answer, ClientError> {
+    backup: Option<Summary>,
+) -> Result<RestoredBackup, ClientError> {
     let mut answer = std::pin::pin!(answer);
     let total = sending.map(|(_, total)| total);
-    let size = backup.get("file_bytes").and_then(Value::as_u64);
+    let size = backup.map(|backup| backup.file_bytes);
     let (mut sent, mut restored) = (Progress::new("sending", total), Progress::new("restoring", size));
     let outcome = loop {
         tokio::select! {
@@ -320,12 +299,13 @@ async fn watched(
                 sent.show(done.load(Ordering::Relaxed))
             }
             _ => {
-                let request = Request::get(format!("{BACKUPS}/restore"));
                 tokio::select! {
                     biased;
                     outcome = &mut answer => break outcome,
                     // A node that cannot report its progress may still perform the restore.
-                    status = client.send(&request) => restored.show(done(status, backup)),
+                    progress = target.ask(GetRestoreProgress) => {
+                        restored.show(done(progress.ok(), backup).unwrap_or_default());
+                    }
                 }
             }
         }
@@ -336,15 +316,10 @@ async fn watched(
 }
 
 /// Estimates the restored part of the backup by its number of keys.
-fn done(status: Result<Answer, ClientError>, backup: &Value) -> u64 {
-    let status: Value = status.and_then(|answer| answer.data()).unwrap_or_default();
-    let number = |value: Option<&Value>| value.and_then(Value::as_u64).unwrap_or_default();
-    let keys = number(status.pointer("/restore/keys"));
-    let (all, bytes) = (
-        number(backup.pointer("/counts/keys")),
-        number(backup.get("file_bytes")),
-    );
-    keys.saturating_mul(bytes).checked_div(all).unwrap_or_default()
+fn done(progress: Option<ProgressAnswer>, backup: Option<Summary>) -> Option<u64> {
+    let backup = backup?;
+    let keys = progress?.restore?.keys;
+    keys.saturating_mul(backup.file_bytes).checked_div(backup.keys?)
 }
 
 #[cfg(test)]
@@ -353,9 +328,13 @@ mod tests {
 
     #[test]
     fn a_question_says_what_goes_and_what_comes() {
-        let status = json!({ "revision": 9, "storage": { "keys": 7 } });
-        let backup = json!({ "revision": 2, "counts": { "keys": 1 }, "created_at": 0 });
-        let question = question("http://a:4000", &status, "b\n.backup", &backup);
+        let backup = Summary {
+            revision: Revision::new(2),
+            keys: Some(1),
+            created_at: concord_core::Timestamp::new(0),
+            file_bytes: 5,
+        };
+        let question = question("http://a:4000", (Revision::new(9), 7), "b\n.backup", Some(backup));
         assert!(
             question.contains("http://a:4000: revision 9, 7 keys"),
             "{question}"

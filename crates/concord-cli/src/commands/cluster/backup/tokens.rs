@@ -4,80 +4,63 @@ use concord_auth::policy::{Policy, TokenChanges};
 use concord_core::Store;
 use concord_core::machine::Machine as _;
 use concord_core::view::ReadView;
+use concord_kv::backup::AccessChanges;
 use concord_kv::interface::backup_policy;
 use concord_raft::archive::{Archive, Catalog, Point, Replay};
 use concord_raft::backup::BackupFile;
 use concord_raft::os::OsClock;
 use concord_raft::ports::Clock as _;
-use serde::Deserialize;
 
 const NAMED_MAX: usize = 20;
 const UNKNOWN: &str = "tokens of the backup are valid with the rights that they had then, even if they were revoked or rotated since";
 
-/// What a restore does to access, as a node reports it.
-#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub(super) struct Access {
-    pub(super) keeps_policy: bool,
-    revived_tokens: Vec<String>,
-    old_secrets: Vec<String>,
-    ended_tokens: Vec<String>,
-    gained_rights: Vec<String>,
-    lost_rights: Vec<String>,
-    caller_loses_access: bool,
-    other_tenants: Vec<String>,
+fn of_tokens(tokens: TokenChanges) -> Vec<String> {
+    let mut access = AccessChanges::default();
+    access.tokens = tokens;
+    warnings(&access)
 }
 
-impl Access {
-    fn of(changes: TokenChanges) -> Self {
-        Self {
-            revived_tokens: changes.revived,
-            old_secrets: changes.old_secrets,
-            ended_tokens: changes.ended,
-            gained_rights: changes.gained_rights,
-            lost_rights: changes.lost_rights,
-            ..Self::default()
-        }
-    }
-
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let tenants = match self.keeps_policy {
-            true => "tenants get keys of the backup that were not theirs",
-            false => "tenants are replaced by another tenant that has their id in the backup",
-        };
-        let lists = [
-            (
-                "the restore makes tokens valid again",
-                &self.revived_tokens,
-                ". Revoke them if necessary",
-            ),
-            (
-                "the restore makes old secrets valid again",
-                &self.old_secrets,
-                ". Rotate them again",
-            ),
-            (
-                "the restore ends tokens that the backup lacks",
-                &self.ended_tokens,
-                "",
-            ),
-            (
-                "the restore returns rights to tokens",
-                &self.gained_rights,
-                ". Take them again if necessary, or use --keep-policy",
-            ),
-            ("the restore takes rights from tokens", &self.lost_rights, ""),
-            (tenants, &self.other_tenants, ""),
-        ];
-        let named = lists
-            .into_iter()
-            .filter_map(|(what, names, advice)| listed(what, names, advice));
-        let locked_out = "warning: you lose access: your credentials do not have the permission admin in the backup. \
+pub(super) fn warnings(access: &AccessChanges) -> Vec<String> {
+    let tenants = match access.keeps_policy {
+        true => "tenants get keys of the backup that were not theirs",
+        false => "tenants are replaced by another tenant that has their id in the backup",
+    };
+    let lists = [
+        (
+            "the restore makes tokens valid again",
+            &access.tokens.revived,
+            ". Revoke them if necessary",
+        ),
+        (
+            "the restore makes old secrets valid again",
+            &access.tokens.old_secrets,
+            ". Rotate them again",
+        ),
+        (
+            "the restore ends tokens that the backup lacks",
+            &access.tokens.ended,
+            "",
+        ),
+        (
+            "the restore returns rights to tokens",
+            &access.tokens.gained_rights,
+            ". Take them again if necessary, or use --keep-policy",
+        ),
+        (
+            "the restore takes rights from tokens",
+            &access.tokens.lost_rights,
+            "",
+        ),
+        (tenants, &access.other_tenants, ""),
+    ];
+    let named = lists
+        .into_iter()
+        .filter_map(|(what, names, advice)| listed(what, names, advice));
+    let locked_out = "warning: you lose access: your credentials do not have the permission admin in the backup. \
                           Afterwards you need those of an administrator of the backup, or auth.recover_root. To prevent \
                           that, use --keep-policy";
-        let flagged = self.caller_loses_access.then(|| locked_out.to_owned());
-        named.chain(flagged).collect()
-    }
+    let flagged = access.caller_loses_access.then(|| locked_out.to_owned());
+    named.chain(flagged).collect()
 }
 
 /// Returns the warning for a restore whose effect on tokens cannot be found out.
@@ -95,7 +78,7 @@ pub(super) fn since(archive: &Archive, catalog: &Catalog, earlier: &BackupFile) 
     }
     let newest = Replay::<Store>::to(archive, catalog, Point::End, u64::MAX).ok();
     match newest.and_then(|newest| changes(&newest.view(), &earlier)) {
-        Some(changes) => Access::of(changes).warnings(),
+        Some(changes) => of_tokens(changes),
         None => all_of(&earlier),
     }
 }
@@ -131,12 +114,11 @@ mod tests {
 
     #[test]
     fn a_long_list_is_counted_and_an_empty_one_is_left_out() {
-        let access = Access {
-            revived_tokens: (10..40).map(|id| id.to_string()).collect(),
-            ..Access::default()
-        };
-        let [warning] = &access.warnings()[..] else {
-            panic!("{access:?}")
+        let mut tokens = TokenChanges::default();
+        tokens.revived = (10..40).map(|id| id.to_string()).collect();
+        let warnings = of_tokens(tokens);
+        let [warning] = &warnings[..] else {
+            panic!("{warnings:?}")
         };
         assert!(
             warning.contains("(30): 10, 11,") && warning.contains("29 and others."),

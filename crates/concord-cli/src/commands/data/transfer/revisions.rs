@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use concord_auth::Policy;
 use concord_etcd::adopt::{AdoptError, Converted};
+use concord_http::Direct;
+use concord_kv::interface::admin::RestoreParams;
 use concord_remote::http::{ClientError, Request};
+use futures::stream::{self, StreamExt as _};
 use serde_json::Value;
 
 use crate::args::ImportArgs;
 use crate::error::CliError;
 use crate::session::Session;
+use crate::target::Target;
 
 /// The time for each MiB of the backup, in addition to the timeout of a request.
 const PATIENCE_PER_MIB: Duration = Duration::from_secs(1);
@@ -24,14 +28,8 @@ pub(super) async fn obstacle(session: &Session, args: &ImportArgs) -> Result<Opt
     if args.prefix.is_some() || args.dry_run {
         return Ok(Some("it takes only a part of the snapshot"));
     }
-    let request = Request::get("/api/v1/kv").query("limit", Some(1));
-    match session
-        .client
-        .send(&request)
-        .await
-        .and_then(|answer| answer.data::<Value>())
-    {
-        Ok(page) => Ok(page.pointer("/items/0").map(|_| NOT_EMPTY)),
+    match has_keys(&session.target).await {
+        Ok(has_keys) => Ok(has_keys.then_some(NOT_EMPTY)),
         Err(error) if error.code() == "forbidden" => Ok(Some(NOT_PERMITTED)),
         Err(error @ ClientError::Garbled { .. }) => Err(CliError::Stopped {
             error: Box::new(error.into()),
@@ -39,6 +37,21 @@ pub(super) async fn obstacle(session: &Session, args: &ImportArgs) -> Result<Opt
                 .to_owned(),
         }),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Servers are asked by a route, so that an address without the routes shows before the upload.
+async fn has_keys(target: &Target) -> Result<bool, ClientError> {
+    match target {
+        Target::Servers(client) => {
+            let request = Request::get("/api/v1/kv").query("limit", Some(1));
+            let page: Value = client.send(&request).await?.data()?;
+            Ok(page.pointer("/items/0").is_some())
+        }
+        Target::Directory { db, .. } => {
+            let page = db.scan().limit(1).await.map_err(Direct::refusal)?;
+            Ok(!page.records.is_empty())
+        }
     }
 }
 
@@ -67,15 +80,16 @@ pub(super) async fn import(
 ) -> Result<Option<&'static str>, CliError> {
     let backup = converted.to_backup().map_err(unusable)?;
     let mebibytes = u32::try_from(backup.len() >> 20).unwrap_or(u32::MAX);
-    let patience = session.client.timeout() + PATIENCE_PER_MIB * mebibytes.saturating_add(10);
+    let patience = session.target.timeout() + PATIENCE_PER_MIB * mebibytes.saturating_add(10);
     let view = converted.view();
     let mut keeps_policy = Policy::of(&view).revision() == 0;
     loop {
-        let request = Request::post("/api/v1/backups/restore").query("keep_policy", Some(keeps_policy));
-        let sent = session
-            .client
-            .upload(&request, || backup.clone().into(), patience)
-            .await;
+        let params = RestoreParams {
+            keep_policy: keeps_policy,
+            ..RestoreParams::default()
+        };
+        let pieces = || stream::iter([Ok(backup.clone())]).boxed();
+        let sent = session.target.upload(pieces, params, patience).await;
         let Err(error) = sent else { break };
         if reason(&error) == "has_policy" && !keeps_policy {
             keeps_policy = true;

@@ -13,7 +13,8 @@ use concord_query::watch::{Filter, WatchBatch};
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 
 use super::Local;
-use crate::concord::call::{self, Kind, REPORT, WATCH, WRITE};
+use crate::concord::call::{self, Kind, NAMED, REPORT, WATCH, WRITE};
+use crate::concord::report;
 use crate::concord::watch::check_progress;
 use crate::concord::watcher::{Source, WatchRequest};
 use crate::error::{Error, ErrorKind};
@@ -39,7 +40,8 @@ pub async fn answer_call(node: LocalNode, call: Bytes) -> Result<Answered, Error
         // Boxed, because their futures are large and would enlarge every read.
         (WRITE, _) => return Box::pin(Local(node).serve_write(input)).await.map(Answered::once),
         (WATCH, _) => return Box::pin(Local(node).serve_watch(input)).await,
-        (REPORT, _) => return Box::pin(crate::concord::report::serve(Local(node), input)).await,
+        (REPORT, _) => return Box::pin(report::serve_numbered(Local(node), input)).await,
+        (NAMED, _) => return Box::pin(report::serve_named(Local(node), input)).await,
         (_, Some(Kind::Reads | Kind::Change)) => Local(node),
         (_, Some(Kind::Keyed)) => {
             let key = IdempotencyKey::new(Bytes::read(&mut input).map_err(malformed)?);
@@ -156,7 +158,7 @@ pub(in crate::concord) fn malformed(error: DecodeError) -> Error {
 }
 
 impl Answered {
-    const fn once(first: Bytes) -> Self {
+    pub(in crate::concord) const fn once(first: Bytes) -> Self {
         Self { first, more: None }
     }
 }

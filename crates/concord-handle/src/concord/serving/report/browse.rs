@@ -11,8 +11,10 @@ use concord_query::browse::{Browse, Item, Listing};
 use concord_query::limits::{BROWSE_LIMIT_MAX, SEARCH_BYTES_MAX, SEPARATORS_MAX};
 use concord_remote::api::RecordBody;
 use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 
-use super::{Reported, json};
+use super::unwritable;
+use crate::concord::admin::{Outcome, Reported};
 use crate::concord::serving::local::scan::listing_view;
 use crate::document::document_to_json;
 use crate::error::Error;
@@ -100,11 +102,11 @@ impl<'a> BrowsedBody<'a> {
     }
 }
 
-pub(super) async fn browse(
+pub(in crate::concord) async fn browse(
     node: &LocalNode,
     params: BrowseRequest,
     plan: ReadPlan,
-) -> Result<Reported, Error> {
+) -> Reported<Box<RawValue>> {
     let cursor = params.cursor.as_deref().map(str::parse::<Cursor>);
     let cursor = cursor.transpose().map_err(Error::from)?;
     let mut request = request_of(params)?;
@@ -135,7 +137,7 @@ pub(super) async fn browse(
         scanned,
         revision: revision.get(),
     };
-    json(&answer, Some(revision))
+    Ok(Outcome::at(to_raw_value(&answer).map_err(unwritable)?, revision))
 }
 
 fn request_of(params: BrowseRequest) -> Result<Browse, Error> {

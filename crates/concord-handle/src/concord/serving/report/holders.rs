@@ -17,7 +17,7 @@ use concord_node::threads::Search;
 use concord_node::{LocalNode, room};
 use serde::{Deserialize, Serialize};
 
-use super::{Reported, json};
+use crate::concord::admin::{Outcome, Reported};
 use crate::error::Error;
 use crate::recipe_name::{Kind, Place};
 
@@ -26,6 +26,13 @@ pub const HOLDERS_MAX: usize = 1_000;
 const KEYS_SHOWN: usize = 3;
 /// A longer value of a lock is not shown as its owner.
 const OWNER_BYTES_MAX: usize = 200;
+
+/// Asks what the caller may know about the holders of leases.
+#[derive(Debug)]
+pub struct GetHolders {
+    /// Up to [`HOLDERS_MAX`] leases.
+    pub leases: Vec<LeaseId>,
+}
 
 /// The holder of a lease.
 #[derive(Debug, Deserialize, Serialize)]
@@ -80,22 +87,35 @@ impl LeaseHolder {
     }
 }
 
-pub(super) async fn of_leases(
+pub(in crate::concord) async fn of_leases(
     node: &LocalNode,
-    leases: &[LeaseId],
+    GetHolders { leases }: GetHolders,
     plan: ReadPlan,
-) -> Result<Reported, Error> {
+) -> Reported<Vec<Option<LeaseHolder>>> {
     let seen = node.view((), |()| Read::Lease, &plan).await?;
     room::enter(PAGE_ROOM_BYTES).await?;
     let holders = leases
         .iter()
         .take(HOLDERS_MAX)
         .map(|id| LeaseHolder::of(*id, &seen));
-    json(&holders.collect::<Vec<_>>(), None)
+    Ok(Outcome::of(holders.collect()))
+}
+
+/// Asks for a page of the locks or elections that are held, wherever their keys are.
+#[derive(Debug)]
+pub struct ListHeld {
+    /// Whether it asks for elections.
+    pub is_election: bool,
+    /// The prefix of the names.
+    pub prefix: String,
+    /// The name after which the page begins.
+    pub after: Option<String>,
+    /// The number of names.
+    pub limit: usize,
 }
 
 /// A page of names that are held.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct NamesAnswer {
@@ -113,20 +133,20 @@ impl NamesAnswer {
 }
 
 /// A name that is held.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct NameBody {
     /// The name.
     pub name: String,
     /// The lease of its holder.
-    lease: u64,
+    pub lease: u64,
     /// The fencing token of its holder.
-    token: u64,
+    pub token: u64,
     /// The number of waiting clients.
-    waiting: u64,
+    pub waiting: u64,
     /// True for a lock or an election of clients of etcd. Otherwise missing.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    etcd: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub etcd: bool,
 }
 
 impl NameBody {
@@ -199,12 +219,18 @@ pub async fn all_keys(node: &LocalNode, plan: ReadPlan) -> Result<(AuthorizedVie
 }
 
 /// Lists the names of a kind that are held. A lock of etcd follows a lock of the same name on the same page.
-pub(super) async fn names(
+pub(in crate::concord) async fn names(
     node: &LocalNode,
-    kind: Kind,
-    (prefix, after, limit): (String, Option<String>, usize),
+    request: ListHeld,
     plan: ReadPlan,
-) -> Result<Reported, Error> {
+) -> Reported<NamesAnswer> {
+    let ListHeld {
+        is_election,
+        prefix,
+        after,
+        limit,
+    } = request;
+    let kind = if is_election { Kind::Election } else { Kind::Lock };
     let ((seen, search), limit) = (all_keys(node, plan).await?, limit.min(SCAN_PAGE_RECORDS_MAX));
     let revision = seen.view().revision();
     let list = move || {
@@ -231,5 +257,8 @@ pub(super) async fn names(
             names: found.into_values().flatten().flatten().collect(),
         }
     };
-    json(&node.running().searching(search, list).await?, Some(revision))
+    Ok(Outcome::at(
+        node.running().searching(search, list).await?,
+        revision,
+    ))
 }

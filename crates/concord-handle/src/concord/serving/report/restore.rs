@@ -1,138 +1,174 @@
 //! Restores into the running store.
 
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use bytes::Bytes;
 use concord_core::ids::Revision;
+use concord_core::options::ReadPlan;
 use concord_node::LocalNode;
-use concord_node::backup::{AccessChanges, Backups, RestoreOptions, RestorePlan, RestoredBackup};
-use serde::Serialize;
+use concord_node::backup::{self, Backups};
+use concord_node::compression::blocking;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 
-use super::BackupBody;
+use super::backups::info;
+use crate::admin::restore::{
+    AccessChanges, GetRestoreProgress, ProgressAnswer, RestoreBackup, RestoreOptions, RestoreProgress,
+    RestoredBackup, RestoredPolicy,
+};
+use crate::concord::Concord;
+use crate::concord::admin::{Outcome, Reported};
 use crate::concord::shared::path_of_upload;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 
-/// The result of a restore.
-#[derive(Debug, Serialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct RestoredAnswer {
-    /// The revision of the restore. It is greater than all earlier ones, and everything before it is compacted.
-    /// With `dry_run`, it is the current revision.
-    revision: u64,
-    /// The restored backup.
-    backup: BackupBody,
-    /// What the restore does to the access of clients.
-    access: AccessBody,
-}
+/// How many bytes of a file a guest copies at once.
+const PIECE_BYTES: u64 = 256 << 10;
 
-/// What a restore does to the access of clients. A token without a name appears under its id.
-#[derive(Debug, Serialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(as = RestoredAccess))]
-struct AccessBody {
-    /// Whether the tokens, roles, tenants and quotas stay as they are.
-    keeps_policy: bool,
-    /// The tokens that are valid after the restore, and not before it.
-    revived_tokens: Vec<String>,
-    /// The tokens that get back a secret or a password that was replaced.
-    old_secrets: Vec<String>,
-    /// The tokens that are valid before the restore, and not after it.
-    ended_tokens: Vec<String>,
-    /// The tokens that stay valid, and get a right that they do not have before the restore.
-    gained_rights: Vec<String>,
-    /// The tokens that stay valid, and lose a right.
-    lost_rights: Vec<String>,
-    /// Whether the credentials of this request no longer have the permission `admin` afterwards.
-    caller_loses_access: bool,
-    /// The ids that belong to one tenant in the cluster, and to another one in the backup.
-    other_tenants: Vec<String>,
-}
-
-impl From<AccessChanges> for AccessBody {
-    fn from(changes: AccessChanges) -> Self {
-        Self {
-            keeps_policy: changes.keeps_policy,
-            revived_tokens: changes.tokens.revived,
-            old_secrets: changes.tokens.old_secrets,
-            ended_tokens: changes.tokens.ended,
-            gained_rights: changes.tokens.gained_rights,
-            lost_rights: changes.tokens.lost_rights,
-            caller_loses_access: changes.caller_loses_access,
-            other_tenants: changes.other_tenants,
-        }
+const fn of_node(options: RestoreOptions) -> backup::RestoreOptions {
+    backup::RestoreOptions {
+        policy: match options.policy {
+            RestoredPolicy::Unstated => backup::RestoredPolicy::Unstated,
+            RestoredPolicy::Current => backup::RestoredPolicy::Current,
+            RestoredPolicy::Backup => backup::RestoredPolicy::Backup,
+        },
+        other_cluster: options.other_cluster,
     }
 }
 
-/// A restore in progress.
-#[derive(Debug, Serialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-struct RestoreBody {
-    /// The number of received pieces of at most 1 MiB each.
-    pieces: u64,
-    /// Whether all pieces have been received.
-    is_complete: bool,
-    /// The number of keys received so far.
-    keys: u64,
+fn answer(revision: Revision, backup: backup::BackupInfo, access: backup::AccessChanges) -> RestoredBackup {
+    RestoredBackup {
+        revision,
+        backup: info(backup),
+        access: AccessChanges {
+            keeps_policy: access.keeps_policy,
+            tokens: access.tokens,
+            caller_loses_access: access.caller_loses_access,
+            other_tenants: access.other_tenants,
+        },
+    }
 }
 
-/// The progress of a restore.
-#[derive(Debug, Serialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct ProgressAnswer {
-    /// The restore in progress. Null if there is none.
-    restore: Option<RestoreBody>,
+fn done(restored: backup::RestoredBackup) -> RestoredBackup {
+    answer(restored.revision, restored.backup, restored.access)
 }
 
-impl RestoredAnswer {
-    /// Describes a restore that has happened.
-    pub fn done(restored: RestoredBackup) -> Self {
-        Self {
-            revision: restored.revision.get(),
-            backup: restored.backup.into(),
-            access: restored.access.into(),
-        }
-    }
-
-    /// Describes what a restore would do at this revision.
-    pub fn planned(plan: RestorePlan, revision: Revision) -> Self {
-        Self {
-            revision: revision.get(),
-            backup: plan.backup.into(),
-            access: plan.access.into(),
-        }
-    }
-
-    /// Returns the revision of the answer.
-    pub const fn revision(&self) -> Revision {
-        Revision::new(self.revision)
-    }
+fn planned(node: &LocalNode, plan: backup::RestorePlan) -> RestoredBackup {
+    answer(node.service().revision(), plan.backup, plan.access)
 }
 
 /// Restores a backup of the node, or one that a guest has put into the data directory.
-pub(super) async fn restore(
+pub(in crate::concord) async fn restore(
     node: &LocalNode,
-    (name, is_upload): (&str, bool),
-    options: RestoreOptions,
-    dry_run: bool,
-) -> Result<RestoredAnswer, Error> {
-    let backups = Backups::of(Some(node));
-    let upload = is_upload.then(|| path_of_upload(node.running().data_dir(), name));
-    let plan = match (upload.transpose()?, dry_run) {
-        (Some(path), false) => {
-            return backups
-                .restore_file(&path, options)
-                .await
-                .map(RestoredAnswer::done);
-        }
-        (None, false) => return backups.restore(name, options).await.map(RestoredAnswer::done),
-        (Some(path), true) => backups.plan_restore_file(&path, options).await?,
-        (None, true) => backups.plan_restore(name, options).await?,
+    request: RestoreBackup,
+    _: ReadPlan,
+) -> Reported<RestoredBackup> {
+    let backups = Backups::of(node);
+    let options = of_node(request.options);
+    let restored = if request.is_upload {
+        let path = path_of_upload(node.running().data_dir(), &request.name)?;
+        of_file(node, &path, request.options, request.dry_run).await?
+    } else if request.dry_run {
+        planned(node, backups.plan_restore(&request.name, options).await?)
+    } else {
+        done(backups.restore(&request.name, options).await?)
     };
-    Ok(RestoredAnswer::planned(plan, node.service().revision()))
+    let revision = restored.revision;
+    Ok(Outcome::at(restored, revision))
 }
 
-pub(super) async fn progress(backups: &Backups<'_>) -> Result<ProgressAnswer, Error> {
-    let restore = backups.restore_progress().await?.map(|progress| RestoreBody {
-        pieces: progress.pieces,
-        is_complete: progress.is_complete,
-        keys: progress.keys,
-    });
-    Ok(ProgressAnswer { restore })
+/// Restores a file of the node's machine.
+pub(in crate::concord) async fn of_file(
+    node: &LocalNode,
+    path: &Path,
+    options: RestoreOptions,
+    dry_run: bool,
+) -> Result<RestoredBackup, Error> {
+    let backups = Backups::of(node);
+    if dry_run {
+        return Ok(planned(
+            node,
+            backups.plan_restore_file(path, of_node(options)).await?,
+        ));
+    }
+    backups.restore_file(path, of_node(options)).await.map(done)
+}
+
+pub(in crate::concord) async fn progress(
+    node: &LocalNode,
+    _: GetRestoreProgress,
+    _: ReadPlan,
+) -> Reported<ProgressAnswer> {
+    let restore = Backups::of(node)
+        .restore_progress()
+        .await?
+        .map(|progress| RestoreProgress {
+            pieces: progress.pieces,
+            is_complete: progress.is_complete,
+            keys: progress.keys,
+        });
+    Ok(Outcome::of(ProgressAnswer { restore }))
+}
+
+/// Reads a file in pieces. It opens the file when the first piece is wanted.
+pub(in crate::concord) fn pieces_of(path: &Path) -> BoxStream<'_, Result<Bytes, Error>> {
+    let next = move |file: Option<File>| {
+        let path = path.to_owned();
+        let read = move || {
+            read_piece(file, &path).map_err(|error| {
+                let kind = match error.kind() == io::ErrorKind::NotFound {
+                    true => ErrorKind::NotFound,
+                    false => ErrorKind::BackupFailed,
+                };
+                let path = path.display();
+                Error::new(
+                    kind,
+                    format!("cannot read {path}: {error}; the cluster keeps its data"),
+                )
+            })
+        };
+        async move { blocking(read).await.flatten() }
+    };
+    stream::try_unfold(None, next).boxed()
+}
+
+fn read_piece(file: Option<File>, path: &Path) -> io::Result<Option<(Bytes, Option<File>)>> {
+    let file = file.map_or_else(|| File::open(path), Ok)?;
+    let mut piece = Vec::new();
+    (&file).take(PIECE_BYTES).read_to_end(&mut piece)?;
+    Ok((!piece.is_empty()).then(|| (piece.into(), Some(file))))
+}
+
+impl Concord {
+    /// Restores a backup that arrives in pieces, on a node or a guest. It checks the permission before it takes a piece.
+    #[doc(hidden)]
+    pub async fn restore_from<E: From<Error> + Send>(
+        &self,
+        mut pieces: BoxStream<'_, Result<Bytes, E>>,
+        options: RestoreOptions,
+        dry_run: bool,
+    ) -> Result<RestoredBackup, E> {
+        let Ok(node) = self.node() else {
+            let mut upload = self.begin_upload().await?;
+            while let Some(piece) = pieces.try_next().await? {
+                upload.take(piece).await?;
+            }
+            let request = RestoreBackup {
+                name: upload.name().to_owned(),
+                is_upload: true,
+                options,
+                dry_run,
+            };
+            return Ok(self.administer(request).await?);
+        };
+        let backups = Backups::of(node);
+        let mut arriving = backups.receive().await?;
+        while let Some(piece) = pieces.try_next().await? {
+            arriving.take(piece).await?;
+        }
+        if dry_run {
+            return Ok(planned(node, arriving.plan_restore(of_node(options)).await?));
+        }
+        Ok(done(arriving.restore(of_node(options)).await?))
+    }
 }

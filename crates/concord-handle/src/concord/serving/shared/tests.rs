@@ -18,7 +18,6 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::directory::{RECORD, SOCKET};
 use super::*;
-use crate::concord::report::Report;
 use crate::error::ErrorKind;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -270,7 +269,7 @@ async fn tokens_apply_before_and_after_a_takeover_and_the_audit_log_names_the_gu
         guest.put("k", 1).await.unwrap();
         assert_eq!(number(&viewer, "k").await, 1);
         assert_eq!(viewer.put("k", 2).await.unwrap_err().kind(), ErrorKind::Forbidden);
-        let backup = viewer.report(Report::Backups, None).await;
+        let backup = viewer.backups().list().await;
         assert_eq!(backup.unwrap_err().kind(), ErrorKind::Forbidden);
         assert_eq!(nobody.get("k").await.unwrap_err().kind(), ErrorKind::Unauthorized);
         assert_eq!(viewer.shutdown().await.unwrap_err().kind(), ErrorKind::Forbidden);
@@ -422,48 +421,5 @@ async fn the_greeting_and_the_record_of_the_first_release_stay() {
     assert_eq!(
         serde_json::to_string(&Directory::at(dir.path()).record()).unwrap(),
         released
-    );
-}
-
-/// Commands and owners of different releases exchange these bytes.
-#[test]
-fn the_bytes_of_reports_stay() {
-    let (page, name) = (("p".to_owned(), None), || "b".to_owned());
-    let strong = concord_core::options::ReadConsistency::Strong;
-    let browse = crate::concord::report::BrowseRequest {
-        prefix: "p".to_owned(),
-        separators: "/".to_owned(),
-        search: "s".to_owned(),
-        in_values: true,
-        limit: 5,
-        cursor: None,
-    };
-    let reports = vec![
-        Report::Status,
-        Report::Members,
-        Report::Voters,
-        Report::Size,
-        Report::Health,
-        Report::Browse(browse),
-        Report::Held {
-            is_election: true,
-            page,
-            limit: 2,
-        },
-        Report::Holders(vec![concord_core::ids::LeaseId::new(9)]),
-        Report::Backups,
-        Report::CreateBackup(strong),
-        Report::VerifyBackup(name()),
-        Report::RemoveBackup(name()),
-        Report::CleanUpBackups {
-            count: Some(3),
-            days: None,
-            dry_run: true,
-        },
-        Report::StreamBackup(strong),
-    ];
-    assert_eq!(
-        format!("{:x}", reports.to_wire()),
-        "0e0001020304050170012f01730105000601017000020701090809010a01620b01620c010300010d01"
     );
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::concord::report::Report;
+use crate::admin::restore::GetRestoreProgress;
 use crate::concord::{Backend, Concord};
 use crate::error::{Error, ErrorKind};
 use crate::os;
@@ -37,7 +37,7 @@ impl Concord {
         };
         let directory = directory.ok_or_else(Error::needs_node)?;
         // This needs the same permission.
-        self.report(Report::RestoreProgress, None).await?;
+        self.administer(GetRestoreProgress).await?;
         let random = u128::from_be_bytes(*concord_node::service::random()?);
         let name = format!("{}{random:032x}{}", NAME.0, NAME.1);
         let file = os::create_for_writers(&directory, &name).map_err(|error| failed(&error))?;
