@@ -5,6 +5,7 @@ mod certificates;
 mod from_archive;
 mod memory;
 mod metrics;
+mod operated;
 mod policy_changes;
 mod recovery;
 mod tenant_errors;

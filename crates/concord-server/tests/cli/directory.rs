@@ -1,6 +1,7 @@
 //! `--dir` and `concord console`, against a program that serves no HTTP.
 
 mod clients;
+mod cluster;
 mod control;
 mod copies;
 mod manual;
