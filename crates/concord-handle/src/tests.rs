@@ -3,6 +3,7 @@
 mod abandoned;
 mod background;
 mod backups;
+mod failed_steps;
 mod index_checks;
 mod lifecycle;
 pub(crate) mod link;

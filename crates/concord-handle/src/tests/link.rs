@@ -71,17 +71,26 @@ fn connect(link: Direct) -> Concord {
     Calls::over(Arc::new(link), vec!["node".to_owned()], PATIENCE).into()
 }
 
-/// Returns a remote handle for a server that does not know the call with this number.
-pub(crate) fn remote_without(db: &Concord, number: u8) -> Concord {
-    let direct = Direct {
+/// Returns a link whose calls reach the node at once.
+pub(crate) fn direct(db: &Concord) -> Arc<dyn Link> {
+    Arc::new(Direct {
         db: db.clone(),
         on_the_way: Box::new(|_| async {}.boxed()),
-    };
-    Calls::over(Arc::new(Older(direct, number)), vec!["node".to_owned()], PATIENCE).into()
+    })
+}
+
+/// Returns a remote handle for a server that does not know the call with this number.
+pub(crate) fn remote_without(db: &Concord, number: u8) -> Concord {
+    Calls::over(
+        Arc::new(Older(direct(db), number)),
+        vec!["node".to_owned()],
+        PATIENCE,
+    )
+    .into()
 }
 
 #[derive(Debug)]
-struct Older(Direct, u8);
+struct Older(Arc<dyn Link>, u8);
 
 impl Link for Older {
     fn send(&self, mut attempt: Attempt) -> BoxStream<'static, Result<Delivery, ClientError>> {
