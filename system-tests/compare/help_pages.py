@@ -31,7 +31,10 @@ def read_commands(program: Path, top: Path, pool: Executor) -> Commands:
 
 
 def subcommands(page: str) -> list[str]:
-    listed = "".join(re.findall(r"(?s)\nCommands:\n(.*?)\n\n", page))
+    # The first page has its commands under several headings.
+    is_grouped = "\nOther commands:\n" in page
+    section = r"(?s)\nUsage:(.*?)\nOptions:" if is_grouped else r"(?s)\nCommands:\n(.*?)\n\n"
+    listed = "".join(re.findall(section, page))
     return [word for word in re.findall(r"(?m)^  ([a-z][\w-]*)", listed) if word != "help"]
 
 

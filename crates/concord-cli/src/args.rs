@@ -23,6 +23,7 @@ mod context;
 mod diff;
 mod directory;
 mod fitted;
+mod groups;
 mod hold;
 mod index;
 mod input;

@@ -12,12 +12,10 @@ const OPTION_INDENT: usize = 10;
 /// The space around the names in a list of commands.
 const NAME_PADDING: usize = 4;
 
-/// Breaks the lines of `--help` for a window with this number of columns, if there is a window.
-pub(crate) fn fitted(command: Command, columns: Option<usize>) -> Command {
-    fit(
-        command,
-        columns.map_or(COLUMNS_MAX, |columns| columns.clamp(COLUMNS_MIN, COLUMNS_MAX)),
-    )
+/// Breaks the lines of `--help` for a window with this number of columns, if there is a window, and groups the commands.
+pub(crate) fn fitted(program: Command, columns: Option<usize>) -> Command {
+    let columns = columns.map_or(COLUMNS_MAX, |columns| columns.clamp(COLUMNS_MIN, COLUMNS_MAX));
+    super::groups::grouped(fit(program, columns))
 }
 
 fn fit(mut command: Command, columns: usize) -> Command {
