@@ -169,11 +169,7 @@ impl<'a> EnsureIndex<'a> {
                     self.concord.reindex(&self.name).await?;
                     *has_built = true;
                 }
-                // This error names the failed index, which stays. Its outcome is certain.
-                Some(failure) => {
-                    *has_built = false;
-                    return Err(failure);
-                }
+                Some(failure) => return Err(failure),
                 None if found.progress == IndexProgress::Ready => {
                     self.warn_of_omissions(&found, adds_json);
                     if let Some(guard) = guard {

@@ -101,7 +101,7 @@ impl Semaphore {
         let has_stored = AtomicBool::new(false);
         let failed = |error| marked(error, &has_stored);
         let waiter = self.enter(count, &has_stored).await.map_err(failed)?;
-        let earlier = waiter.earlier().await.map_err(failed)?;
+        let earlier = waiter.earlier().await.map_err(Error::after_write)?;
         if self.missing(&earlier, count) > 0 {
             // After an error, the key stays until its lease expires.
             waiter.release().await.map_err(Error::after_write)?;

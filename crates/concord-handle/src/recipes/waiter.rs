@@ -554,7 +554,9 @@ where
                     }
                 };
             }
-            Err(error) => return Err(error),
+            Err(error) if error.kind() == ErrorKind::LeaseNotFound => return Err(error),
+            // The key stays until its lease is revoked in the background, or has expired.
+            Err(error) => return Err(error.after_write()),
         }
     }
 }
