@@ -10,20 +10,24 @@ use serde::{Deserialize, Serialize};
 /// The consistency of a new backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields, default)]
+#[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", schema(as = CreateBody))]
 pub struct CreateBackup {
     /// With `leader` (default) and `strong`, the backup contains every write that was acknowledged before. With
     /// `eventual`, it contains the state of this node, and needs no quorum.
-    #[serde(with = "super::forms::consistency")]
+    #[serde(default = "leader", with = "super::forms::consistency")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<concord_remote::api::Consistency>))]
     pub consistency: ReadConsistency,
+}
+
+const fn leader() -> ReadConsistency {
+    ReadConsistency::Leader
 }
 
 impl Default for CreateBackup {
     fn default() -> Self {
         Self {
-            consistency: ReadConsistency::Leader,
+            consistency: leader(),
         }
     }
 }

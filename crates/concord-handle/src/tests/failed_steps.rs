@@ -271,7 +271,6 @@ impl Run {
             .root
             .query()
             .contains(&self.name)
-            .pairs()
             .all()
             .await
             .unwrap()

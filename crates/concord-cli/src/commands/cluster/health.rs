@@ -16,6 +16,7 @@ use crate::error::CliError;
 use crate::escape::shown;
 use crate::output::Out;
 use crate::session::Session;
+use crate::target::Target;
 
 /// The checks whose results depend on the process of the program.
 const OF_PROGRAM: [&str; 3] = ["audit", "encryption", "memory"];
@@ -23,8 +24,7 @@ const OF_PROGRAM: [&str; 3] = ["audit", "encryption", "memory"];
 /// `concord health`
 pub(crate) async fn health(session: &mut Session) -> Result<(), CliError> {
     let nodes = session.target.each();
-    let answers: Vec<Result<Health, CliError>> =
-        join_all(nodes.iter().map(async |node| Ok(node.ask(CheckHealth).await?))).await;
+    let answers = join_all(nodes.iter().map(ask)).await;
     let mut health = combined(session.target.endpoints().iter().zip(answers).collect())?;
     if let Some(directory) = &session.directory {
         add_settings_error(&mut health, directory);
@@ -125,6 +125,10 @@ fn add(health: &mut Health, (check, level): (&str, HealthLevel), message: String
         .push(HealthFinding::new(check, level, message, advice));
     let levels = health.findings.iter().map(|found| found.level);
     health.level = levels.fold(HealthLevel::Ok, Ord::max);
+}
+
+async fn ask(node: &Target) -> Result<Health, CliError> {
+    Ok(node.ask(CheckHealth).await?)
 }
 
 /// Returns the first answer with a quorum, or else the first answer, with findings about the other endpoints.

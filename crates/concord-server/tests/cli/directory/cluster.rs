@@ -2,8 +2,7 @@
 
 use concord_kv::{Concord, PeerConfig, Secret};
 
-use super::{config, fails, json, ok, run};
-use crate::cli::stdout;
+use super::{config, fails, json, ok, run, stdout};
 use crate::process::PATIENCE;
 
 #[tokio::test]
