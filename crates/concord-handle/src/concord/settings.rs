@@ -15,7 +15,12 @@ use crate::error::{Error, ErrorKind};
 
 impl Concord {
     /// Changes settings in one write. Returns all settings, and the revision of the write.
-    pub(crate) async fn change_settings(
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::configure`].
+    #[doc(hidden)]
+    pub async fn change_settings(
         &self,
         change: SettingsChange,
         idempotency_key: Option<&[u8]>,
