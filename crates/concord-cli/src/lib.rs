@@ -18,8 +18,8 @@ mod error;
 mod escape;
 mod outage;
 mod output;
+mod request_target;
 mod session;
-mod target;
 
 mod config;
 mod etcd;

@@ -11,7 +11,7 @@ use crate::credentials::{self, Variables};
 use crate::directory::Directory;
 use crate::error::CliError;
 use crate::output::Out;
-use crate::target::Target;
+use crate::request_target::Target;
 
 /// Returns a handle for a second cluster. It never gets the credentials in the variables, which belong to the first.
 pub(crate) fn other_cluster(args: &ClientArgs) -> Result<Concord, CliError> {

@@ -17,8 +17,8 @@ use serde_json::json;
 use crate::args::{Bound, ClientArgs, ClusterCommand, SettingsArgs, SettingsCommand};
 use crate::error::CliError;
 use crate::output::Out;
+use crate::request_target::{Target, key_or_random};
 use crate::session::Session;
-use crate::target::{Target, key_or_random};
 
 const LEAVE: &str = "/api/v1/cluster/leave";
 

@@ -15,8 +15,8 @@ use crate::directory::Directory;
 use crate::error::CliError;
 use crate::escape::shown;
 use crate::output::Out;
+use crate::request_target::Target;
 use crate::session::Session;
-use crate::target::Target;
 
 /// The checks whose results depend on the process of the program.
 const OF_PROGRAM: [&str; 3] = ["audit", "encryption", "memory"];

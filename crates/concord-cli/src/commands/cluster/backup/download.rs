@@ -19,8 +19,8 @@ use crate::args::{Consistency, CreateBackupArgs};
 use crate::error::CliError;
 use crate::input::Binary;
 use crate::output::progress::Progress;
+use crate::request_target::{BACKUPS, Target};
 use crate::session::Session;
-use crate::target::{BACKUPS, Target};
 use crate::{input, os, temporary_file};
 
 /// The longest chain of symbolic links that is followed, as in Linux.

@@ -28,8 +28,8 @@ use crate::escape::shown;
 use crate::input::is_standard;
 use crate::output::or_empty;
 use crate::output::progress::Progress;
+use crate::request_target::Target;
 use crate::session::Session;
-use crate::target::Target;
 
 const PIECE_BYTES: usize = 256 << 10;
 /// The interval between two requests for the progress.

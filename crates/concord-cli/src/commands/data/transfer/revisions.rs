@@ -14,8 +14,8 @@ use serde_json::Value;
 
 use crate::args::ImportArgs;
 use crate::error::CliError;
+use crate::request_target::Target;
 use crate::session::Session;
-use crate::target::Target;
 
 /// The time for each MiB of the backup, in addition to the timeout of a request.
 const PATIENCE_PER_MIB: Duration = Duration::from_secs(1);
