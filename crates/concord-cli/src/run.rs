@@ -396,10 +396,6 @@ async fn dispatch(s: &mut Session, mut command: Command, client: &ClientArgs) ->
         Command::Ready(args) => status::ready(s, args.wait).await,
         Command::Members(_) | Command::Cluster(UnderCluster::Members(_)) => status::members(s).await,
         Command::Health(_) => health::health(s).await,
-        Command::Top(_) if s.directory.is_some() => {
-            let message = "`top` needs the metrics of a server: with --dir, use `status` or `health`";
-            Err(CliError::request("unsupported", message))
-        }
         Command::Top(args) => top::top(s, &args).await,
         Command::Bench(args) => bench::bench(s, &args).await,
         Command::Get(args) => key::get(s, &args).await,

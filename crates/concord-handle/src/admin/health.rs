@@ -98,6 +98,12 @@ pub struct HealthFinding {
 }
 
 impl HealthFinding {
+    /// Returns the names of all checks of this release, in the order of their findings.
+    #[cfg(feature = "embedded")]
+    pub fn checks() -> impl Iterator<Item = &'static str> {
+        concord_node::inquiry::health::HealthFinding::checks()
+    }
+
     /// Returns a finding about the whole cluster, for a client that adds its own checks.
     #[doc(hidden)]
     pub fn new(check: &str, level: HealthLevel, message: String, advice: Option<&str>) -> Self {

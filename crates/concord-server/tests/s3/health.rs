@@ -19,7 +19,7 @@ async fn a_check_needs(requests: usize, has_archive: bool, has_record: bool) {
     db.backups().create().await.unwrap();
     let is_ok = async || {
         let mut findings = db.health().await.unwrap().findings.into_iter();
-        let is_of_bucket = |check| ["backups", "archive", "epoch"].contains(&check);
+        let is_of_bucket = |check: &str| ["backups", "archive", "epoch"].contains(&check);
         findings.all(|found| !is_of_bucket(&found.check) || found.level == HealthLevel::Ok)
     };
     eventually("the archive is proven", async || is_ok().await.then_some(())).await;

@@ -29,6 +29,7 @@ use self::sample::Sample;
 use self::terminal::{Key, Terminal};
 use crate::args::TopArgs;
 use crate::error::CliError;
+use crate::request_target::Target;
 use crate::session::Session;
 use concord_remote::http::Client;
 
@@ -39,7 +40,10 @@ const WIDTH: usize = 200;
 
 /// `concord top`
 pub(crate) async fn top(session: &mut Session, args: &TopArgs) -> Result<(), CliError> {
-    let client = session.target.servers("/metrics")?.clone();
+    let Target::Servers(client) = session.target.clone() else {
+        let message = "`top` needs the metrics of a server: with --dir, use `status` or `health`";
+        return Err(CliError::request("unsupported", message));
+    };
     let nodes = nodes_of(&client, args.interval);
     let hot = args.hot.then(|| Hot::follow(&client));
     if args.once || session.out.is_json() || !crate::output::is_watched() {
