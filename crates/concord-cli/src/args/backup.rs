@@ -111,7 +111,7 @@ pub(crate) struct RestoreArgs {
     /// The settings of a node (TOML), for access to a bucket, for the key file and for the id of the new node.
     #[arg(long, value_name = "FILE", env = "CONCORD_CONFIG")]
     pub(crate) config: Option<PathBuf>,
-    /// Create this data directory instead of using a cluster. It must not exist, or must be empty.
+    /// Create this data directory instead of using a cluster. It must be new, empty, or left by a refused first start.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["on_node", "keep_policy", "restore_policy", "other_cluster"])]
     pub(crate) data_dir: Option<PathBuf>,
     /// The id of the new node. Without it, the setting node_id applies, or else the id is random.

@@ -6,6 +6,7 @@ mod copies;
 mod manual;
 mod mistakes;
 mod openers;
+mod refused_starts;
 mod rules;
 mod safeguards;
 mod scripts;

@@ -12,6 +12,10 @@ use std::path::Path;
 
 use rustix::fs::{Dir, Mode, OFlags, openat};
 
+/// A restore replaces this file of a refused start, and the content of these folders.
+const REPLACED_FILE: &str = "identity";
+const REFILLED_FOLDERS: [&str; 2] = ["log", "snapshots"];
+
 /// The user who gets the files that this process is about to create.
 #[derive(Debug)]
 pub(crate) struct NewOwner {
@@ -59,11 +63,23 @@ impl NewOwner {
     pub(crate) fn hand_over(&self) -> io::Result<()> {
         for name in names_in(&self.folder)? {
             let is_on_the_way = self.missing.as_ref().is_none_or(|missing| *missing == name);
-            if is_on_the_way && !self.earlier.contains(&name) {
+            if !is_on_the_way {
+                continue;
+            }
+            if !self.earlier.contains(&name) || name == REPLACED_FILE {
                 self.give(&self.folder, &name)?;
+            } else if REFILLED_FOLDERS.iter().any(|refilled| name == *refilled) {
+                let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::DIRECTORY | OFlags::CLOEXEC;
+                self.give_content(&File::from(openat(&self.folder, &name, flags, Mode::empty())?))?;
             }
         }
         Ok(())
+    }
+
+    fn give_content(&self, folder: &File) -> io::Result<()> {
+        names_in(folder)?
+            .iter()
+            .try_for_each(|name| self.give(folder, name))
     }
 
     /// Gives a folder away after its content, so that the user cannot change that content meanwhile.
@@ -76,9 +92,7 @@ impl NewOwner {
             return Ok(());
         }
         if found.is_dir() {
-            for name in names_in(&file)? {
-                self.give(&file, &name)?;
-            }
+            self.give_content(&file)?;
         }
         fchown(&file, Some(self.user), Some(self.group))?;
         file.sync_all()

@@ -20,8 +20,8 @@ pub(crate) const NEW_CLUSTER_FORBIDDEN: &str = "this node has no data and has fo
 
 /// What an operator can do if the location of the backups keeps a node from forming a cluster.
 const WAYS_PAST_BACKUPS: &str = "Start a node that has the data, or stop this node and restore the data with \
-     `concord backup restore FILE --data-dir DIR`. DIR must be new or empty: you can move the files of this node away, because \
-     its store is empty. For a new, empty cluster, choose another backup location, or set cluster.allow_new to true";
+     `concord backup restore FILE --data-dir DIR`. For a new, empty cluster, choose another backup location, or set \
+     cluster.allow_new to true";
 
 /// Returns why a node forms no cluster beside this backup or archive.
 pub(crate) fn beside_backups(path: &Path, revision: Revision) -> String {

@@ -12,7 +12,8 @@ use crate::cluster_id::{self, Origin};
 use crate::consensus::message::inventory::Beginning;
 use crate::lifecycle::bootstrap::markers;
 use crate::ports::{Disk, Entropy, PeerIdentity};
-use crate::storage::identity::{self, LOCK};
+use crate::storage::identity::{self, DAMAGED, IDENTITY, LOCK, SNAPSHOTS, Stored, set_aside};
+use crate::storage::small_file;
 use crate::storage_error::StorageError;
 use crate::types::log_id;
 
@@ -58,6 +59,9 @@ impl<'a> RestoreTarget<'a> {
 /// it is set back. The cluster starts at an [unused revision](concord_core::restore::unused_revision), without
 /// history. The whole backup is verified before anything is written.
 ///
+/// The directory must be empty, or that of a node which has never belonged to a cluster. Without a `node_id`, it keeps the id
+/// of that node.
+///
 /// # Errors
 ///
 /// [`OfflineError::NotEmpty`], or the storage error. Files that were written before the error have no identity, so no
@@ -97,7 +101,7 @@ pub fn restore_to<M: Machine>(
         let _lock = identity::lock(&**disk, root)?;
         identity::read_identity(&**disk, root)?;
     }
-    check_empty(root, &**disk)?;
+    check_unused(root, &**disk)?;
     let mut machine = backup.machine::<M>(progress)?;
     match target.skipped_revisions {
         0 if !target.keeps_revision => super::skip_lost_revisions(&mut machine, now),
@@ -109,9 +113,12 @@ pub fn restore_to<M: Machine>(
         .map_err(|e| StorageError::io("create directory", root, 0, e))?;
     let lock = identity::lock(&**disk, root)?;
     // Another process may have written to the directory before it was locked.
-    check_empty(root, &**disk)?;
+    let unused_node = check_unused(root, &**disk)?;
     identity::begin_restore(&**disk, root)?;
-    let identity = new_cluster::draw(node_id, entropy, |random| {
+    if unused_node.is_some() {
+        remove_unused_node(root, &**disk)?;
+    }
+    let identity = new_cluster::draw(node_id.or(unused_node), entropy, |random| {
         cluster_id::new(Origin::Restored, now, random)
     });
     let header = backup.header();
@@ -136,6 +143,29 @@ pub fn restore_to<M: Machine>(
 /// which the settings of the packages keep there. The restored cluster still knows this token if the backup does. The
 /// settings of `concord serve` may be there too.
 const MAY_EXIST: [&str; 4] = [LOCK, "lost+found", "root-token", "concord.toml"];
+
+/// Checks that a directory has no data. Returns the id of a node that has started in it, and has got no cluster.
+fn check_unused(root: &Path, disk: &dyn Disk) -> Result<Option<NodeId>, OfflineError> {
+    // An identity that cannot be read may be that of a member.
+    let Ok(Some(stored)) = identity::read_stored(disk, root) else {
+        return check_empty(root, disk).map(|()| None);
+    };
+    let has_had_cluster = stored.identity.cluster_id.is_some() || stored != Stored::first(stored.identity);
+    let has_files = |name| identity::has_files(disk, &root.join(name));
+    if has_had_cluster || has_files(SNAPSHOTS)? || has_files(DAMAGED)? {
+        return check_empty(root, disk).map(|()| None);
+    }
+    Ok(Some(stored.identity.node_id))
+}
+
+/// The identity goes last. Without it, the mark of the restore keeps every node from starting.
+fn remove_unused_node(root: &Path, disk: &dyn Disk) -> Result<(), StorageError> {
+    set_aside::clear(disk, root)?;
+    for name in [markers::AWAITS_RECORD, markers::RECORD_LOCATION, IDENTITY] {
+        set_aside::remove(disk, &root.join(name))?;
+    }
+    small_file::sync_directory(disk, root)
+}
 
 fn check_empty(root: &Path, disk: &dyn Disk) -> Result<(), OfflineError> {
     let exists = disk

@@ -128,7 +128,7 @@ fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, StorageError> {
 }
 
 /// Removes a file if it exists.
-fn remove(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
+pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> Result<(), StorageError> {
     if !exists(disk, path)? {
         return Ok(());
     }
