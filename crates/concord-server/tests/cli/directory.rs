@@ -1,5 +1,6 @@
 //! `--dir` and `concord console`, against a program that serves no HTTP.
 
+mod backup_folders;
 mod clients;
 mod control;
 mod copies;

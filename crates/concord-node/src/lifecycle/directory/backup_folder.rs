@@ -1,18 +1,19 @@
-//! Keeps the backups of `concord serve` in the folder that the operator has given them (I34, ADR 143).
+//! Keeps the backups of a node in the folder that the operator has given them (I34, ADR 143).
 //!
-//! Any client starts the server, also while the disk of the backups is not mounted, or in a container without it. The server
-//! then serves, but uses no file at that path. It continues when the folder is back, or when an operator accepts a new one.
+//! A node may start while the disk of the backups is not mounted, or in a container without it. It then serves, but uses no
+//! file at that path. It continues when the folder is back, or when an operator accepts a new one.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use concord_raft::offline::overview;
+use concord_raft::os::OsDisk;
 use concord_raft::ports::{Disk, DiskFile, DiskLock, OpenMode};
 use parking_lot::Mutex;
 
-use super::declared::{OfFile, has_file};
 use super::manifest::{Found, absolute, root_of};
-use super::needs::Folder;
+use super::needs::{Folder, acceptance, cluster_of};
 use crate::configuration::config::Config;
 use crate::lifecycle::local::directory_facts::Problem;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
@@ -22,32 +23,34 @@ const ROOT: u32 = 0;
 const REMEDY: &str = "mount its disk, also in each container. If the backups are lost or have moved, create the folder, and \
                       run `concord accept-move` on the data directory";
 
-/// The folder `backup.dir` of a server, outside its data directory.
+/// The folder `backup.dir` of a node, outside its data directory.
 #[derive(Debug)]
 pub(super) struct BackupFolder {
     data_dir: PathBuf,
     /// The folder as it was last used.
     known: Mutex<Folder>,
+    is_of_server: bool,
 }
 
 impl BackupFolder {
-    /// Returns `None` for any other process, because an operator starts that. Blocks.
+    /// Returns `None` if the backups are in the data directory or in a bucket. Blocks.
     pub(super) fn of(config: &Config) -> Option<Self> {
-        if !config.role().is_server() {
-            return None;
-        }
         let data_dir = absolute(&config.data_dir);
         let found = Folder::of(config.backup.dir.as_ref()?, &data_dir);
         if !found.is_outside() {
             return None;
         }
         let record = Found::read(&root_of(&data_dir));
-        let file = OfFile::stored(&data_dir).map(|file| file.settings);
-        let mut earlier = record.needs().into_iter().chain(&file);
-        let recorded = earlier.find_map(|needs| needs.seen_at(&found.path)).cloned();
+        // A start that was refused beside backups has written none. The operator may have moved them away since.
+        let has_store = overview(&data_dir, &OsDisk).ok().is_none_or(|it| it.has_store);
+        let recorded = match record.needs() {
+            Some(needs) if has_store => needs.seen_at(&found.path).cloned(),
+            Some(_) | None => None,
+        };
         let folder = Self {
             data_dir,
             known: Mutex::new(recorded.unwrap_or(found)),
+            is_of_server: config.role().is_server(),
         };
         // This adopts a folder that an operator has accepted since the last start. `problem` reports a failure.
         folder.note_backups();
@@ -66,13 +69,10 @@ impl BackupFolder {
         if known.is_identical(&found) {
             return Ok(());
         }
-        // A folder that has never existed has held no backups, so the server may create it.
-        if !known.exists() || known.is_continued_by(&found) || known.is_unused_like(&found) {
-            *self.known.lock() = found.continuing(&known);
-            return Ok(());
-        }
-        if self.is_accepted(&found) {
-            *self.known.lock() = found.clone().continuing(&found);
+        // A folder that has never existed has held no backups, so the node may create it.
+        if !known.exists() || known.is_continued_by(&found, &self.data_dir) || known.is_unused_like(&found) {
+            let continued = found.continuing(&known);
+            *self.known.lock() = continued;
             return Ok(());
         }
         let state = match found.exists() {
@@ -82,17 +82,13 @@ impl BackupFolder {
         Err(format!("backup.dir ({}) {state}", known.path))
     }
 
-    /// Returns whether `concord accept-move` has recorded this folder.
-    fn is_accepted(&self, found: &Folder) -> bool {
-        let file = OfFile::stored(&self.data_dir);
-        let accepted = file.as_ref().and_then(|file| file.settings.seen_at(&found.path));
-        accepted.is_some_and(|accepted| accepted.is_identical(found))
-    }
-
     /// Notes by which backup the folder is recognized from now on. Blocks.
     fn note_backups(&self) {
         if self.check().is_ok() {
-            self.known.lock().note_backups();
+            // The thread of the directory takes this lock too, and must not wait for a disk that hangs.
+            let mut known = self.known();
+            known.note_backups();
+            *self.known.lock() = known;
         }
     }
 
@@ -101,7 +97,7 @@ impl BackupFolder {
         if let Err(state) = self.check() {
             return Some(Problem {
                 lacks_safeguard: true,
-                message: format!("{state}, so the server makes no backups"),
+                message: format!("{state}, so the node makes no backups"),
                 advice: REMEDY.to_owned(),
             });
         }
@@ -113,9 +109,12 @@ impl BackupFolder {
         if let Err(error) = os::check_writable(path) {
             return Some(Problem {
                 lacks_safeguard: true,
-                message: format!("the server cannot write backup.dir ({}): {error}", known.path),
+                message: format!("the node cannot write backup.dir ({}): {error}", known.path),
                 advice: "give the folder and its files to the user of the data directory".to_owned(),
             });
+        }
+        if !self.is_of_server {
+            return None;
         }
         // A restore by root below a folder of root leaves this state. It only warns, because a container can have it too.
         let user = os::user_of(path)?;
@@ -132,8 +131,8 @@ impl BackupFolder {
     }
 }
 
-/// Records that the folder which is now at `backup.dir` takes the place of the former one. A running server follows by
-/// itself. Returns its path, or `None` if it is the recorded folder. Blocks.
+/// Marks the folder which is now at `backup.dir` as that of the cluster. Each running node that sees it follows by itself.
+/// Returns its path, or `None` if it is the recorded folder. Blocks.
 ///
 /// # Errors
 ///
@@ -144,37 +143,32 @@ pub fn accept_backup_folder(data_dir: &Path) -> Result<Option<String>, OpenError
         kind,
         reason,
     };
-    if !has_file(data_dir) {
-        return Ok(None);
-    }
-    let Some(mut file) = OfFile::stored(data_dir) else {
-        return Ok(None);
-    };
-    if let Some(program) = Found::read(&root_of(data_dir)).needs() {
-        file.settings.keep_backup_folder(program);
-    }
-    let Some(recorded) = file.settings.backup_folder() else {
+    let mut program = Found::read(&root_of(data_dir)).needs().cloned();
+    let Some(recorded) = program.as_mut().and_then(|program| program.backup_folder()) else {
         return Ok(None);
     };
     let found = recorded.present();
-    let path = found.path.clone();
-    if !recorded.exists() || recorded.is_continued_by(&found) {
+    if !recorded.exists() || recorded.is_continued_by(&found, data_dir) {
         return Ok(None);
     }
+    let path = Path::new(&found.path);
     if !found.exists() {
-        let reason =
-            format!("backup.dir ({path}) is missing: mount or create that folder, and repeat this command");
+        let reason = format!(
+            "backup.dir ({}) is missing: mount or create that folder, and repeat this command",
+            found.path
+        );
         return Err(error(OpenErrorKind::Refused, reason));
     }
-    *recorded = found;
-    let failed = |cause| {
-        error(
-            OpenErrorKind::StorageFailed,
-            format!("cannot record the folder: {cause}"),
-        )
+    let Some(cluster_id) = cluster_of(data_dir) else {
+        let reason = "this user finds no store in it: run the command as the user of the node";
+        return Err(error(OpenErrorKind::Refused, reason.to_owned()));
     };
-    file.amend(data_dir).map_err(failed)?;
-    Ok(Some(path))
+    let marked = os::create_readable(&path.join(acceptance(cluster_id)));
+    if let Err(cause) = marked.and_then(|_| OsDisk.sync_dir(path)) {
+        let reason = format!("cannot write backup.dir ({}): {cause}", found.path);
+        return Err(error(OpenErrorKind::StorageFailed, reason));
+    }
+    Ok(Some(found.path))
 }
 
 /// The disk of the backups. It refuses all paths while the folder is another one.
@@ -209,7 +203,12 @@ impl Disk for CheckedDisk {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.checked()?.list(path)
+        let names = self.checked()?.list(path)?;
+        // A follower writes nothing, so it learns here of the backups of its leader.
+        if self.folder.known().is_unused() && !names.is_empty() {
+            self.folder.note_backups();
+        }
+        Ok(names)
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {

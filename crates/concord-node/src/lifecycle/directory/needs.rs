@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::audit::AuditNeeds;
 pub(super) use self::backup::BackupNeeds;
-pub(super) use self::folder::Folder;
+pub(super) use self::folder::{Folder, acceptance, cluster_of};
 use super::Role;
 use super::copy::of_original;
 use super::manifest::{absolute, root_of};
@@ -29,6 +29,8 @@ use crate::os;
 
 /// How the name of the folder of an archive begins.
 pub(super) const ARCHIVE_FOLDER: &str = "archive-";
+/// The file that marks a folder with encrypted backups.
+pub(super) const ENCRYPTED_MARKER: &str = "encrypted.marker";
 
 /// What a process must keep to when it stands in for the program.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]

@@ -13,6 +13,8 @@ use crate::storage_error::StorageError;
 pub struct Overview {
     /// Whether the directory belongs to a cluster, and so has a store.
     pub has_store: bool,
+    /// The id of that cluster.
+    pub cluster_id: Option<u128>,
     /// Whether a cluster record decides if its node may serve.
     pub follows_record: bool,
 }
@@ -32,6 +34,7 @@ pub fn overview(data_dir: &Path, disk: &dyn Disk) -> Result<Overview, StorageErr
     }
     Ok(Overview {
         has_store: identity.is_some_and(|identity| identity.cluster_id.is_some()),
+        cluster_id: identity.and_then(|identity| identity.cluster_id),
         follows_record,
     })
 }

@@ -1,12 +1,15 @@
 //! A recorded folder, and how to tell it from a copy and from another folder at its path.
 
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
+use concord_raft::backup::BackupFile;
+use concord_raft::offline::overview;
 use concord_raft::os::OsDisk;
 use concord_raft::ports::Disk as _;
 use serde::{Deserialize, Serialize};
 
-use super::{ARCHIVE_FOLDER, Here, absolute, of_original, text_of};
+use super::{ARCHIVE_FOLDER, ENCRYPTED_MARKER, Here, absolute, of_original, text_of};
 use crate::os;
 
 /// A folder. One inside the data directory has a relative path, so that it moves with that.
@@ -88,21 +91,44 @@ impl Folder {
         self
     }
 
-    /// Returns whether `found` is this folder of backups. Blocks.
+    /// Returns whether `found` is this folder of backups, for the store in `data_dir`. Blocks.
     ///
     /// Its content decides, because an overlay or a new mount gives it another inode and time of creation. An unchanged
     /// folder needs no content, because a script may move each backup away.
-    pub(in crate::lifecycle::directory) fn is_continued_by(&self, found: &Self) -> bool {
+    pub(in crate::lifecycle::directory) fn is_continued_by(&self, found: &Self, data_dir: &Path) -> bool {
         if !found.exists() {
             return false;
         }
         if self.is_identical(found) {
             return true;
         }
+        self.has_its_content(found, cluster_of(data_dir))
+    }
+
+    fn has_its_content(&self, found: &Self, cluster_id: Option<u128>) -> bool {
         let names = found.backup_names();
-        match self.newest.as_deref() {
-            None | Some("") => !names.is_empty(),
-            Some(newest) => names.iter().any(|name| is_same_or_later(name, newest)),
+        let is_named = |name: String| Path::new(&found.path).join(name).exists();
+        if cluster_id
+            .is_some_and(|id| is_named(format!("{ARCHIVE_FOLDER}{id:032x}")) || is_named(acceptance(id)))
+        {
+            return true;
+        }
+        let Some(newest) = self.newest.as_deref().filter(|newest| !newest.is_empty()) else {
+            return !names.is_empty();
+        };
+        // Any member may have replaced the recorded backup. Only older ones may lie under a mount point.
+        let is_later = |name: &str| is_backup(name) && (name > newest || !is_backup(newest));
+        names
+            .iter()
+            .any(|name| name == newest || (is_later(name) && found.is_backup_of(name, cluster_id)))
+    }
+
+    /// An encrypted backup does not show its cluster. The marker of its folder keeps a node with another key from writing.
+    fn is_backup_of(&self, name: &str, cluster_id: Option<u128>) -> bool {
+        let folder = Path::new(&self.path);
+        match BackupFile::open(Arc::new(OsDisk), &folder.join(name)) {
+            Ok(backup) => Some(backup.header().cluster_id) == cluster_id,
+            Err(_) => folder.join(ENCRYPTED_MARKER).exists(),
         }
     }
 
@@ -172,7 +198,7 @@ impl Folder {
         if !here.is_original {
             return Err(of_original(&format!("{setting} ({})", self.path)));
         }
-        if self.exists() && self.is_continued_by(&self.present()) {
+        if self.exists() && self.is_continued_by(&self.present(), here.data_dir) {
             return Ok(path);
         }
         // The program creates a new folder when it needs it. This process does so only if it has that volume.
@@ -192,10 +218,14 @@ fn is_backup(name: &str) -> bool {
     name.contains("Z-r") && name.ends_with(".backup")
 }
 
-/// A node that is killed after a backup may have removed the recorded one, and not yet have recorded the new one.
-fn is_same_or_later(name: &str, recorded: &str) -> bool {
-    let is_of_same_node = name.rsplit('-').next() == recorded.rsplit('-').next();
-    name == recorded || (is_backup(name) && is_of_same_node && name > recorded)
+/// Returns the cluster of a data directory. Blocks.
+pub(in crate::lifecycle::directory) fn cluster_of(data_dir: &Path) -> Option<u128> {
+    overview(data_dir, &OsDisk).ok()?.cluster_id
+}
+
+/// Returns the name of the empty file by which an operator has accepted a folder for the backups of a cluster.
+pub(in crate::lifecycle::directory) fn acceptance(cluster_id: u128) -> String {
+    format!("accepted-{cluster_id:032x}.marker")
 }
 
 #[cfg(test)]
@@ -231,8 +261,19 @@ mod tests {
         const NEWEST: &str = "20270102T000000.000Z-r9-n7.backup";
         for (recorded, content, is_continued) in [
             (Some(NEWEST), NEWEST, true),
-            (Some(NEWEST), "20270103T000000.000Z-r12-n7.backup", true),
-            // Old backups under a mount point, and those of another store.
+            (Some(NEWEST), "archive-00000000000000000000000000000007", true),
+            (
+                Some(NEWEST),
+                "accepted-00000000000000000000000000000007.marker",
+                true,
+            ),
+            // Old backups under a mount point, and the files of another store.
+            (Some(NEWEST), "archive-00000000000000000000000000000008", false),
+            (
+                Some(NEWEST),
+                "accepted-00000000000000000000000000000008.marker",
+                false,
+            ),
             (Some(NEWEST), "20270101T000000.000Z-r2-n7.backup", false),
             (Some(NEWEST), "20270103T000000.000Z-r12-n8.backup", false),
             (Some(NEWEST), "by-hand.backup", false),
@@ -251,7 +292,7 @@ mod tests {
                 ..found.clone()
             };
             assert_eq!(
-                known.is_continued_by(&found),
+                known.has_its_content(&found, Some(7)),
                 is_continued,
                 "{recorded:?} {content}"
             );

@@ -147,14 +147,6 @@ impl Keeper {
             | (RecordUse::Replaces | RecordUse::Keeps, _, None) => {}
         }
         own.measure_unused(&self.data_dir);
-        // A command recognizes the folder of an application by this backup. The server keeps its own folder.
-        if self.backup_folder.is_none()
-            && own.here(&self.data_dir).is_original
-            && let Some(folder) = own.backup_folder()
-            && folder.is_identical(&folder.present())
-        {
-            folder.note_backups();
-        }
         own
     }
 
@@ -191,7 +183,7 @@ impl Keeper {
         if !program.here(&self.data_dir).is_original {
             return;
         }
-        // A server records the folder of its backups, and not whatever it finds at that path.
+        // A node records the folder of its backups, and not whatever it finds at that path.
         if let Some(known) = self.backup_folder.as_deref().map(BackupFolder::known)
             && let Some(recorded) = program.backup_folder()
             && recorded.path == known.path
