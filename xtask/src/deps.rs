@@ -19,7 +19,7 @@ use crate::tidy::source::Tree;
 use crate::{Failure, notices, packages, shell};
 
 /// The most crates that a program compiles for `concord-kv`: see `docs/adr/0056-embedded-footprint.md`.
-const EMBEDDED_CRATES_MAX: usize = 153;
+const EMBEDDED_CRATES_MAX: usize = 158;
 
 /// The `deps` command.
 pub(crate) fn run() -> Result<(), Failure> {

@@ -4,9 +4,8 @@
 //!   defaults, a TOML file, CONCORD_* variables, flags ─▶ Loader ─▶ Values, with the source of each setting
 //! ```
 //!
-//! Not here: the table of settings (`concord-node`), and the start of the node (`concord-server`).
+//! Not here: the table of settings and TOML (`concord-node`), and the start of the node (`concord-server`).
 
-mod file;
 mod load;
 mod reference;
 mod sources;
@@ -16,7 +15,7 @@ mod directory;
 mod tests;
 
 pub use self::directory::DirectorySettings;
-pub(crate) use self::directory::{add_to_start, settings_file};
+pub(crate) use self::directory::note_own_file;
 pub use self::load::{Loaded, Loader};
 pub(crate) use self::load::{Overrides, node_of};
 pub(crate) use self::reference::reference;

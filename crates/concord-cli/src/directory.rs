@@ -8,7 +8,7 @@ mod opener;
 mod starter;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use concord_auth::{Permission, Permissions};
@@ -16,7 +16,7 @@ use concord_http::{Gateway, GuestRoutes};
 use concord_input::value::Origin;
 use concord_kv::config::AuditConfig;
 use concord_kv::interface::directory::{
-    Opener, ProgramState, SettingsFile, Survey, accept_backup_folder, accept_move, survey,
+    Opener, ProgramState, Survey, accept_backup_folder, accept_move, survey,
 };
 use concord_kv::{Concord, Config, Secret};
 use concord_remote::http::Client;
@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 pub(crate) use self::opener::opener_of;
 use crate::args::{AcceptMoveArgs, ClientArgs, Command, ConsoleArgs, Output};
-use crate::config::{bucket, settings_file};
+use crate::config::bucket;
 use crate::error::CliError;
 use crate::os::Signals;
 use crate::output::{self, Out};
@@ -47,8 +47,6 @@ pub(crate) struct Directory {
     pub(crate) is_reader: bool,
     /// Whether other members of its cluster may have newer data.
     pub(crate) is_member: bool,
-    /// Why this command cannot load `concord.toml`, although no owner has loaded it either.
-    pub(crate) settings_error: Option<String>,
     /// Whether the command has reached `concord serve`, or why not. `None` if it has not tried.
     pub(crate) server: Option<Result<(), String>>,
     found: Survey,
@@ -64,30 +62,20 @@ impl Directory {
         let token = token(token_file)?;
         let timeout = timeout.min(concord_kv::limits::REQUEST_TIMEOUT_MAX);
         // A command blocks on its input and output. If it is the owner, its guests must not wait for that.
-        let mut config = Config::at(path).request_timeout(timeout).own_thread();
-        let mut start = starter::of_this_program();
-        let settings_error = match settings_file(path) {
-            // A file that declares nothing has the settings of `concord start`. No server can use it, so none is started.
-            Ok(None) if path.join(SettingsFile::NAME).exists() => {
-                start = None;
-                None
-            }
-            Ok(file) => {
-                config.settings_file = file.map(Arc::new);
-                None
-            }
-            Err(error) => (!survey(&config).knows_settings_file()).then(|| error.to_string()),
-        };
-        let config = with_secrets(config);
+        let config = with_secrets(Config::at(path).request_timeout(timeout).own_thread());
         let found = survey(&config);
+        // No server can use a file with the settings of `concord start`, so none is started.
+        let start = starter::of_this_program().filter(|_| !found.has_file_of_start());
         let opened = match start {
             Some(start) => Concord::open_as_client(config, opener, start).await?,
             None => Concord::open_as(config, opener).await?,
         };
         if opener == Opener::Command
-            && let Some(error) = &settings_error
+            && let Some(error) = found.settings_error()
         {
-            output::note(&format!("the present concord.toml does not apply: {error}"));
+            output::note(&format!(
+                "this command cannot load the present concord.toml: {error}"
+            ));
         }
         opened.notes.iter().for_each(|note| output::note(note));
         if opened.program == ProgramState::OutOfSight {
@@ -99,7 +87,6 @@ impl Directory {
             program: opened.program,
             is_reader: opened.is_reader,
             is_member: found.member_by().is_some(),
-            settings_error,
             server: opened.server,
             found,
         })

@@ -28,8 +28,10 @@ impl StartCommand {
         Ok(config::loader(&self.0).load()?)
     }
 
-    /// Adds what `concord.toml` in the data directory declares. The log must have started.
+    /// Notes whether the settings come from `concord.toml` in the data directory.
     pub fn prepare(&self, values: &mut Values) {
-        config::add_to_start(values, self.0.config.as_deref());
+        if let Some(own) = &self.0.config {
+            config::note_own_file(values, own);
+        }
     }
 }

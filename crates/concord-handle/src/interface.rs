@@ -45,7 +45,7 @@ pub use crate::concord::{Answered, answer_call, report};
 #[doc(hidden)]
 pub mod directory {
     pub use concord_node::directory::{
-        GuestLock, HeldFile, Opener, ProgramState, SettingsFile, Survey, accept_backup_folder, accept_move,
+        GuestLock, HeldFile, Opener, ProgramState, SETTINGS_FILE, Survey, accept_backup_folder, accept_move,
         check_other_views, is_locked, server, settings_id,
     };
 

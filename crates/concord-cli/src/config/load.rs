@@ -8,8 +8,6 @@ use concord_kv::config::{ConfigError, RootToken, S3Config, SettingSource};
 use concord_kv::interface::load::{self, Layers, Raw, Sources, Values};
 use concord_kv::interface::{certificate_warnings, check_root_token};
 
-use super::file;
-
 /// Settings from flags, which override all other sources.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overrides(Vec<(String, String, Raw)>);
@@ -140,14 +138,8 @@ impl Loader {
         for (name, key, raw) in self.defaults.0 {
             errors.extend(layers.set(&key, raw, SettingSource::Flag(name)).err());
         }
-        let lines = self.file.as_deref().map(file::read).transpose();
-        match lines {
-            Ok(lines) => {
-                let taken = lines.into_iter().flatten();
-                let taken = taken.map(|line| layers.set(&line.key, line.raw, line.place));
-                errors.extend(taken.filter_map(Result::err));
-            }
-            Err(error) => errors.push(error),
+        if let Some(path) = &self.file {
+            errors.extend(layers.set_file(path));
         }
         for (name, value) in self.environment {
             errors.extend(layers.set_variable(&name, &value).err());
@@ -164,6 +156,11 @@ pub(crate) fn node_of(values: &Values) -> Config {
     values
         .clone()
         .into_node(concord_http::Http::from_values, concord_etcd::Etcd::new)
+}
+
+/// Returns a value as TOML.
+pub(super) fn written(value: &Raw) -> String {
+    value.written(|text| toml::Value::String(text.to_owned()).to_string())
 }
 
 /// Builds and validates the configuration.
@@ -204,8 +201,7 @@ impl Loaded {
 
     /// Returns each setting that has a value, with the text of that value. Secrets are hidden.
     pub fn texts(&self) -> impl Iterator<Item = (&'static str, String)> {
-        load::all()
-            .filter_map(move |setting| Some((setting.key, file::written(&setting.value(&self.values)?))))
+        load::all().filter_map(move |setting| Some((setting.key, written(&setting.value(&self.values)?))))
     }
 
     /// Returns the whole configuration as TOML, with the source of each line. Secrets are hidden.

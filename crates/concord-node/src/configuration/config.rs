@@ -18,7 +18,7 @@
 //! ```
 
 mod check;
-pub(crate) mod declaration;
+mod declaration;
 mod etcd;
 mod founder;
 mod gossip;
@@ -168,13 +168,14 @@ pub struct Config {
     /// Whether the settings are a declaration even if they are defaults: see [`Config::declared()`].
     #[doc(hidden)]
     pub is_declared: bool,
-    /// The loaded settings of the audit log and the backups. Their fields do not tell a stated default from an omitted one.
-    pub(crate) named_safeguards: Vec<&'static str>,
+    /// The settings of the audit log and the backups that variables or a file name, also with a default value. `None`: these
+    /// settings come from Rust.
+    pub(crate) named_settings: Option<Vec<&'static str>>,
     /// The access key in the variables of AWS, for a bucket that the process continues.
     pub(crate) access_key: Option<S3Credentials>,
-    /// The file `concord.toml` of the directory, if this process has read it.
+    /// The id of the text of `concord.toml`, if these settings come from that file of the directory.
     #[doc(hidden)]
-    pub settings_file: Option<Arc<declaration::SettingsFile>>,
+    pub settings_id: Option<String>,
     /// Whether the node leaves the machine version as it is: for commands, whose release may be newer than the program's.
     #[doc(hidden)]
     pub keeps_machine_version: bool,
@@ -368,9 +369,9 @@ impl Config {
             is_on_demand: false,
             is_etcd: false,
             is_declared: false,
-            named_safeguards: Vec::new(),
+            named_settings: None,
             access_key: None,
-            settings_file: None,
+            settings_id: None,
             keeps_machine_version: false,
             keeps_relative_paths: false,
             watches_max: limits::WATCHES_MAX,
@@ -510,7 +511,7 @@ impl Config {
     ///
     /// The first process is the owner, and runs the node. The others are its guests: they send their operations over a
     /// Unix socket in the directory. When the owner ends, a guest takes over, with its own interfaces. It keeps the
-    /// limit of the store, and the audit log, the archive and the key of the program unless it has its own.
+    /// limit of the store. Its backups and its audit log follow the rule of a start: see [`Config::declared()`].
     /// Writes in flight apply once, and the watches and locks of guests continue. The owner serves its guests until
     /// `Concord::shutdown`, even if its handles are dropped. On Windows, `Concord::open` fails.
     #[must_use]

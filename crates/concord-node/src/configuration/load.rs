@@ -4,7 +4,7 @@
 //!   file, variables, flags ─▶ Layers: the last value of each setting ─▶ sections that exist ─▶ their fields ─▶ Values
 //! ```
 //!
-//! `table` has one row for each setting. Not here: TOML and flags (`concord-cli`), and the rules for a valid
+//! `table` has one row for each setting. Not here: flags (`concord-cli`), and the rules for a valid
 //! configuration (`config`).
 
 mod log_filter;
@@ -16,6 +16,8 @@ mod written;
 mod environment;
 mod table;
 
+mod directory;
+mod file;
 mod layers;
 mod listeners;
 mod named_files;
@@ -23,6 +25,7 @@ mod peers;
 mod s3;
 mod sections;
 
+pub(crate) use self::directory::of_directory;
 pub use self::environment::variable_of;
 pub use self::layers::{Layers, Sources};
 pub use self::log_filter::expanded as expanded_log_filter;

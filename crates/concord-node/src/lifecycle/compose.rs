@@ -46,7 +46,6 @@ use crate::backups::archive::Plan;
 use crate::backups::location::BackupPlace;
 use crate::configuration::certificates::Certificates;
 use crate::configuration::config::{Config, ConfigError, PeerConfig};
-use crate::configuration::settings::run_mode::RecordUse;
 use crate::lifecycle::background::state::watch_state;
 use crate::lifecycle::background::uses;
 use crate::lifecycle::first_token::Root;
@@ -97,7 +96,7 @@ pub fn open_with(
 async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<LocalNode, OpenError> {
     let mut addresses = Addresses::take(config, around.has_sockets()).await?;
     // A command would create a first token that no user gets to see.
-    let is_command = config.run_mode.record == RecordUse::Keeps || config.run_mode.only_reads;
+    let is_command = config.run_mode.stands_in || config.run_mode.only_reads;
     let root = if is_command { None } else { Root::settle(config)? };
     let directory = open_directory(config, around).await?;
     around.take_directory().map_err(|reason| OpenError::Shared {

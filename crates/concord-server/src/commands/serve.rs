@@ -222,7 +222,7 @@ impl Server<'_> {
             let marked = server::mark_service(Path::new(directory::HERE));
             marked.map_err(|error| CliError::io(format!("cannot write {}", server::SERVICE), error))?;
         }
-        record.refresh(self.concord, &self.settings.config);
+        record.refresh(self.concord, self.settings);
         let socket = self.directory.listen(self.concord, &self.settings.http)?;
         if !self.args.for_command {
             socket.keep();
@@ -267,7 +267,7 @@ impl Server<'_> {
                 () = sleep(LOOK_INTERVAL) => {}
             }
             self.directory.exit_if_deleted();
-            record.refresh(self.concord, &self.settings.config);
+            record.refresh(self.concord, self.settings);
             let request = self.take_request(socket, record);
             if socket.take_activity() || self.args.service {
                 used_at = Instant::now();

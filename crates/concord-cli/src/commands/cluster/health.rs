@@ -45,7 +45,6 @@ pub(crate) async fn health(session: &mut Session) -> Result<(), CliError> {
     let answers = join_all(nodes.iter().map(ask)).await;
     let mut health = combined(session.client.endpoints().iter().zip(answers).collect())?;
     if let Some(directory) = &session.directory {
-        add_settings_error(&mut health, directory);
         add_program(&mut health, directory);
         add_server(&mut health, directory);
     }
@@ -117,17 +116,6 @@ fn add_server(health: &mut Health, directory: &Directory) {
         message,
         Some("correct that, and ask again"),
     );
-}
-
-/// Adds that the next start of the server will fail.
-fn add_settings_error(health: &mut Health, directory: &Directory) {
-    if let Some(error) = &directory.settings_error {
-        let is_replaced = |found: &Finding| found.check == "settings" && found.level == "ok";
-        health.findings.retain(|found| !is_replaced(found));
-        let message = format!("concord.toml cannot be loaded, so no server can start: {error}");
-        let advice = "correct the file, or run this command where the server runs";
-        add(health, ("settings", "degraded"), message, Some(advice));
-    }
 }
 
 fn add(health: &mut Health, (check, level): (&str, &str), message: String, advice: Option<&str>) {

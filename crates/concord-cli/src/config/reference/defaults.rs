@@ -5,7 +5,7 @@
 
 use concord_kv::interface::load::{Raw, Setting, Values};
 
-use crate::config::file;
+use crate::config::load::written;
 
 /// The defaults that [`Values::with_default_of`] does not have.
 #[rustfmt::skip]
@@ -135,7 +135,7 @@ fn literal(key: &str, value: &Raw) -> String {
     {
         return format!("`\"{size}\"`");
     }
-    format!("`{}`", file::written(value))
+    format!("`{}`", written(value))
 }
 
 #[cfg(test)]

@@ -2,33 +2,13 @@
 
 use super::{AuthMode, BackupConfig, Config, Start};
 
-/// The content of `concord.toml` in a data directory. Only the program `concord` reads that format.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct SettingsFile {
-    /// Its settings, with absolute paths.
-    pub config: Config,
-    /// The id of its text.
-    pub id: String,
-    /// Whether the process has its own settings from this file.
-    pub is_own: bool,
-}
-
-impl SettingsFile {
-    /// The name of the file.
-    pub const NAME: &'static str = "concord.toml";
-
-    /// Returns the settings of a file with this id.
-    pub const fn new(config: Config, id: String, is_own: bool) -> Self {
-        Self { config, id, is_own }
-    }
-}
-
 impl Config {
-    /// Makes these settings replace those that the last program has recorded in the directory, even if they are all
-    /// defaults. Use it to turn off scheduled backups, the archive or the audit log.
+    /// Makes these settings replace the backups and the audit log that the directory has recorded. They may omit anything,
+    /// so this ends a schedule, an archive, a retention, a key or an audit log. If they have no setting of the backups or of
+    /// the audit log, those of `concord.toml` apply.
     ///
-    /// Without this, a program without peers continues each of these that it does not set.
+    /// Without this, a start without peers continues what it omits or repeats. To change a value, it must state all
+    /// settings of the backups, or all of the audit log.
     #[must_use]
     pub fn declared(mut self) -> Self {
         self.is_declared = true;
@@ -46,17 +26,12 @@ impl Config {
         self.is_complete()
             || self.audit.is_some()
             || self.backup != BackupConfig::default()
-            || !self.named_safeguards.is_empty()
+            || self.named_settings.iter().any(|named| !named.is_empty())
             || self.memory_bytes.is_some()
             || self.store_bytes_max.is_some()
     }
 
-    /// Returns whether a variable, a flag or a file has this setting of the audit log or the backups.
-    pub(crate) fn names(&self, setting: &str) -> bool {
-        self.named_safeguards.contains(&setting)
-    }
-
-    /// Returns whether these settings turn off each safeguard of the last program that they lack.
+    /// Returns whether these settings replace the record of the directory, and may omit anything.
     pub(crate) const fn is_complete(&self) -> bool {
         self.is_declared || self.is_member()
     }
@@ -83,7 +58,8 @@ impl Config {
     }
 
     /// Returns whether these are the settings of `concord.toml` in the directory.
-    pub(crate) fn is_of_file(&self) -> bool {
-        self.settings_file.as_ref().is_some_and(|file| file.is_own)
+    #[doc(hidden)]
+    pub const fn is_of_file(&self) -> bool {
+        self.settings_id.is_some()
     }
 }

@@ -7,8 +7,11 @@ use crate::configuration::settings::role::Role;
 impl Role {
     /// Returns the role of a process that comes with these settings.
     pub const fn of(config: &Config, opener: Opener) -> Self {
+        if config.is_on_demand && opener.is_command() {
+            return Self::ServerStandIn;
+        }
         if config.is_on_demand {
-            return Self::of_server(opener);
+            return Self::Server;
         }
         if config.stands_in {
             return Self::StandIn;
@@ -16,20 +19,7 @@ impl Role {
         if opener.is_command() {
             return Self::Command;
         }
-        if matches!(opener, Opener::Guest) {
-            return Self::Guest;
-        }
         Self::Application
-    }
-
-    const fn of_server(opener: Opener) -> Self {
-        if opener.is_command() {
-            return Self::ServerStandIn;
-        }
-        if matches!(opener, Opener::Guest) {
-            return Self::ServerGuest;
-        }
-        Self::Server
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 
 use concord_input::value::{Origin, clean, distance};
 
@@ -48,6 +49,8 @@ pub struct Layers {
     warnings: BTreeMap<&'static str, String>,
     /// The values of [`environment::CREDENTIALS`].
     credentials: BTreeMap<String, Secret>,
+    /// The data directory, if these are the settings of its `concord.toml` for another process than the server.
+    pub(super) directory: Option<PathBuf>,
 }
 
 /// Omits the values, because some are secrets.
@@ -135,9 +138,9 @@ impl Layers {
             etcd.http = clients.clone();
         }
         values.node.note_named_sizes(|key| self.has(key));
-        values.node.is_declared = self.sources.has_file();
-        let is_safeguard = |key: &&str| key.starts_with("audit.") || key.starts_with("backup.");
-        values.node.named_safeguards = self.keys().filter(is_safeguard).collect();
+        values.node.is_declared |= self.sources.has_file();
+        let is_of_group = |key: &&str| key.starts_with("audit.") || key.starts_with("backup.");
+        values.node.named_settings = Some(self.keys().filter(is_of_group).collect());
         values.node.access_key = s3::keys_of_environment(self, None).ok();
         Ok(values)
     }

@@ -53,6 +53,12 @@ fn in_file(
     let Some(path) = layers.get(key, Raw::path) else {
         return Ok(None);
     };
-    let text = read(&path).map_err(|source| ConfigError::Unreadable { path, source })?;
+    let text = match layers.directory.as_ref().map(|directory| directory.join(&path)) {
+        None => read(&path),
+        // Many processes load that file, and a pipe can be read only once.
+        Some(found) if found.exists() && !found.is_file() => Err(io::Error::other("it is no regular file")),
+        Some(found) => read(&found),
+    };
+    let text = text.map_err(|source| ConfigError::Unreadable { path, source })?;
     Ok(Some(Secret::new(text.as_str())))
 }

@@ -52,7 +52,11 @@ fn audit(layers: &Layers, is_default: bool) -> Result<Option<AuditConfig>, Confi
         return Ok(None);
     }
     let mut audit = AuditConfig::new();
-    audit.secret = named_files::shared_secret(layers, "audit.secret_file")?;
+    audit.secret = match named_files::shared_secret(layers, "audit.secret_file") {
+        // The owner then runs without the audit log of `concord.toml`, and says so. Its backups still apply.
+        Err(_) if layers.directory.is_some() => None,
+        read => read?,
+    };
     audit.secret_file = layers.get("audit.secret_file", Raw::path);
     if layers.get("audit.sync", Raw::choice).unwrap_or(audit.sync) != AuditSync::Async {
         layers.reject(

@@ -7,7 +7,7 @@ pub enum Opener {
     /// A program starts. Its own settings apply, and it records them.
     #[default]
     Program,
-    /// A guest takes over, or a program starts with defaults. It continues what the directory declares.
+    /// A guest takes over. It continues the recorded settings where a start would be refused.
     Guest,
     /// A command that may write, or a stand-in. It runs the node until a program wants it.
     Command,

@@ -109,6 +109,8 @@ impl fmt::Debug for S3Credentials {
 }
 
 impl S3Config {
+    pub(crate) const REGION_DEFAULT: &str = REGION;
+
     /// Returns the configuration for `s3://BUCKET` or `s3://BUCKET/PREFIX`.
     ///
     /// # Errors

@@ -35,6 +35,8 @@ pub struct Refusal {
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
     pub(super) role: Role,
+    /// Whether the process has been a guest.
+    pub(super) is_takeover: bool,
     pub(super) last_owner: LastOwner,
     /// The node id in the settings of the process.
     pub(super) node_id: Option<u64>,
@@ -52,6 +54,8 @@ pub(super) struct Facts {
     pub(super) other_user: Option<u32>,
     /// Why the declaration of this process cannot apply to this directory.
     pub(super) conflict: Option<String>,
+    /// What the start lacks, if it changes a value without stating its whole group.
+    pub(super) omission: Option<String>,
     pub(super) store: Usage,
     pub(super) memory_bytes: Option<u64>,
     pub(super) program_memory_bytes: Option<u64>,
@@ -59,6 +63,13 @@ pub(super) struct Facts {
     pub(super) audit_gap: Option<String>,
     /// Why it cannot continue the archive, or the schedule of backups.
     pub(super) archive_gap: Option<String>,
+}
+
+impl Facts {
+    /// Returns whether a program starts. It may differ from the last one, for example in its peers.
+    pub(super) const fn starts_program(&self) -> bool {
+        !self.role.stands_in() && !self.is_takeover
+    }
 }
 
 pub(super) fn why_not_read(facts: &Facts) -> Option<Refusal> {
@@ -99,8 +110,8 @@ pub(super) fn why_not_own(facts: &Facts) -> Option<Refusal> {
             "its files belong to another user (uid {user}): run this process as that user, or change their owner"
         ));
     }
-    if let Some(conflict) = &facts.conflict {
-        return refused(conflict.clone());
+    if let Some(refusal) = why_not_apply(facts) {
+        return Some(refusal);
     }
     let ids = facts.last_owner.node_id.zip(facts.node_id);
     if let Some((found, wanted)) = ids.filter(|(found, wanted)| found != wanted) {
@@ -113,7 +124,7 @@ pub(super) fn why_not_own(facts: &Facts) -> Option<Refusal> {
     {
         return Some(too_large(facts.store.data_bytes, memory));
     }
-    if facts.role.starts_program() {
+    if facts.starts_program() {
         return None;
     }
     if facts.role.stands_in()
@@ -127,6 +138,17 @@ pub(super) fn why_not_own(facts: &Facts) -> Option<Refusal> {
     refused(format!(
         "{gap}. A command also works while the program runs with the setting `shared`"
     ))
+}
+
+/// Returns why the process may not use its own settings here.
+pub(super) fn why_not_apply(facts: &Facts) -> Option<Refusal> {
+    if let Some(conflict) = &facts.conflict {
+        return refused(conflict.clone());
+    }
+    Some(Refusal {
+        kind: OpenErrorKind::Config,
+        reason: facts.omission.clone()?,
+    })
 }
 
 fn why_not_member(facts: &Facts) -> Option<Refusal> {
@@ -161,7 +183,7 @@ fn data_bytes_max(facts: &Facts, memory_bytes: u64) -> u64 {
 fn scarce_memory(facts: &Facts) -> Option<u64> {
     let own = facts.memory_bytes?;
     // An application that starts is the program, so its memory is the measure. A server inherits that of its starter.
-    if facts.role == Role::Application {
+    if facts.role == Role::Application && !facts.is_takeover {
         return None;
     }
     if facts.program_memory_bytes.is_some_and(|program| own >= program) {
@@ -196,6 +218,7 @@ mod tests {
     fn plain(role: Role) -> Facts {
         Facts {
             role,
+            is_takeover: false,
             last_owner: LastOwner::default(),
             node_id: None,
             has_cluster_settings: false,
@@ -205,6 +228,7 @@ mod tests {
             unwritable: None,
             other_user: None,
             conflict: None,
+            omission: None,
             store: Usage {
                 data_bytes: 50 * MIB,
                 history_bytes: 0,
@@ -221,10 +245,8 @@ mod tests {
         facts.memory_bytes = Some(memory_bytes);
         facts.role = if facts.role.stands_in() {
             Role::ServerStandIn
-        } else if facts.role.starts_program() {
-            Role::Server
         } else {
-            Role::ServerGuest
+            Role::Server
         };
     }
 
@@ -256,8 +278,14 @@ mod tests {
             (|it| it.last_owner.machine_version = u8::MAX, "nnn"),
         ];
         for (row, (change, expected)) in cases.into_iter().enumerate() {
-            let access = [Role::Application, Role::Guest, Role::Command].map(|role| {
+            let access = [
+                (Role::Application, false),
+                (Role::Application, true),
+                (Role::Command, false),
+            ]
+            .map(|(role, is_takeover)| {
                 let mut facts = plain(role);
+                facts.is_takeover = is_takeover;
                 change(&mut facts);
                 match (why_not_read(&facts), why_not_own(&facts)) {
                     (Some(_), _) => 'n',

@@ -13,7 +13,7 @@ use concord_raft::ports::{Disk, DiskFile, DiskLock, OpenMode};
 use parking_lot::Mutex;
 
 use super::manifest::{Found, absolute, root_of};
-use super::needs::{Folder, acceptance, cluster_of};
+use super::recorded::{Folder, acceptance, cluster_of};
 use crate::configuration::config::Config;
 use crate::lifecycle::local::directory_facts::Problem;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
@@ -36,20 +36,19 @@ impl BackupFolder {
     /// Returns `None` if the backups are in the data directory or in a bucket. Blocks.
     pub(super) fn of(config: &Config) -> Option<Self> {
         let data_dir = absolute(&config.data_dir);
-        let found = Folder::of(config.backup.dir.as_ref()?, &data_dir);
+        let mut found = Folder::of(config.backup.dir.as_ref()?, &data_dir);
         if !found.is_outside() {
             return None;
         }
         let record = Found::read(&root_of(&data_dir));
         // A start that was refused beside backups has written none. The operator may have moved them away since.
         let has_store = overview(&data_dir, &OsDisk).ok().is_none_or(|it| it.has_store);
-        let recorded = match record.needs() {
-            Some(needs) if has_store => needs.seen_at(&found.path).cloned(),
-            Some(_) | None => None,
-        };
+        if has_store && let Some(seen) = record.program().and_then(|program| program.backup.dir.as_ref()) {
+            found.remember(seen);
+        }
         let folder = Self {
             data_dir,
-            known: Mutex::new(recorded.unwrap_or(found)),
+            known: Mutex::new(found),
             is_of_server: config.role().is_server(),
         };
         // This adopts a folder that an operator has accepted since the last start. `problem` reports a failure.
@@ -143,7 +142,7 @@ pub fn accept_backup_folder(data_dir: &Path) -> Result<Option<String>, OpenError
         kind,
         reason,
     };
-    let mut program = Found::read(&root_of(data_dir)).needs().cloned();
+    let mut program = Found::read(&root_of(data_dir)).program().cloned();
     let Some(recorded) = program.as_mut().and_then(|program| program.backup_folder()) else {
         return Ok(None);
     };

@@ -9,7 +9,7 @@ use concord_raft::os::OsDisk;
 use concord_raft::ports::Disk as _;
 use serde::{Deserialize, Serialize};
 
-use super::needs::Needs;
+use super::recorded::ProgramSettings;
 use super::{Role, presence, server};
 use crate::os;
 
@@ -22,7 +22,7 @@ const BYTES_MAX: u64 = 64 << 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(super) struct Manifest {
     /// `None`: only commands have owned the directory since a program of an earlier release.
-    pub(super) program: Option<Needs>,
+    pub(super) program: Option<ProgramSettings>,
     /// Whether the last program has started, and has not stopped in order.
     pub(super) is_running: bool,
     /// Whether a lease may belong to a client of a listener, or to another node.
@@ -95,7 +95,7 @@ impl Found {
         }
     }
 
-    pub(super) fn needs(&self) -> Option<&Needs> {
+    pub(super) fn program(&self) -> Option<&ProgramSettings> {
         self.record()?.program.as_ref()
     }
 }
@@ -169,14 +169,14 @@ pub fn program_state(data_dir: &Path, has_owner: bool) -> ProgramState {
     let is_command = presence::read(&root).map(|owner| owner.is_command);
     let found = Found::read(&root);
     let is_running = found.record().is_some_and(|record| record.is_running);
-    let role = found.needs().map(Needs::role);
+    let role = found.program().map(ProgramSettings::role);
     match (has_owner, is_command) {
         (true, None | Some(false)) => ProgramState::Running,
         (false, Some(false)) if presence::is_out_of_sight(&root) => ProgramState::OutOfSight,
         _ if role == Some(Role::Server) && !server::is_service(data_dir) => ProgramState::OnDemand,
         (false, Some(false)) => ProgramState::Crashed,
         _ if is_running => ProgramState::Crashed,
-        _ if found.needs().is_some() => ProgramState::Stopped,
+        _ if found.program().is_some() => ProgramState::Stopped,
         _ => ProgramState::Unknown,
     }
 }
@@ -203,8 +203,8 @@ pub fn forget_cluster(data_dir: &Path) -> io::Result<()> {
         return Ok(());
     };
     record.store.members = 1;
-    if let Some(needs) = &mut record.program {
-        needs.has_peers = false;
+    if let Some(program) = &mut record.program {
+        program.has_peers = false;
     }
     record.amend(&root)
 }
@@ -220,7 +220,7 @@ mod tests {
         let found = Found::parse(FORMAT_1);
         let record = found.record().unwrap();
         assert_eq!((record.store.data_bytes, record.is_running), (50 << 20, true));
-        assert_eq!(found.needs().unwrap().memory_bytes, Some(256 << 20));
+        assert_eq!(found.program().unwrap().memory_bytes, Some(256 << 20));
         let root = tempfile::tempdir().unwrap();
         record.write(root.path()).unwrap();
         assert_eq!(
@@ -233,7 +233,7 @@ mod tests {
     fn the_record_that_the_server_of_release_0_7_has_written_is_read_and_written_alike() {
         let released = include_bytes!("testdata/program-0.7.0-serve.json");
         let found = Found::parse(released);
-        assert!(found.needs().unwrap().is_of_script() && found.needs().unwrap().declares());
+        assert!(found.program().unwrap().is_of_script() && found.program().unwrap().declares());
         let root = tempfile::tempdir().unwrap();
         found.record().unwrap().write(root.path()).unwrap();
         assert_eq!(

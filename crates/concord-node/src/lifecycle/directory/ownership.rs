@@ -22,17 +22,18 @@ use tokio::time::Instant;
 use self::keeper::Keeper;
 pub(super) use self::keeper::usage_of;
 use super::backup_folder::{BackupFolder, CheckedDisk};
+use super::choice::Choice;
 use super::fence::{Fence, FencedDisk};
 use super::locks::GuestLock;
 use super::manifest::{self, Found};
-use super::needs::Folder;
+use super::recorded::Folder;
 use super::server::{self, ServerRecord};
 use super::{LastOwner, Opener, Survey, presence, unused};
 use crate::configuration::config::Config;
-use crate::configuration::settings::run_mode::RecordUse;
+use crate::configuration::config::interface::Interface;
 use crate::lifecycle::compose::{open_with, own_thread};
 use crate::lifecycle::local::LocalNode;
-use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
+use crate::lifecycle::open_error::OpenError;
 use crate::memory::files::FilesInMemory;
 use crate::surroundings::{Surroundings, System};
 
@@ -45,19 +46,38 @@ const OVERDUE_TIMEOUT: Duration = Duration::from_secs(3);
 #[inline(never)]
 pub fn open(mut config: Config) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
     config.resolve_paths();
+    open_as(config, None)
+}
+
+impl Survey {
+    /// Opens the node of a shared directory with a further interface. The caller has the lock of the owner, and has checked
+    /// [`Survey::to_own`].
+    #[inline(never)]
+    pub fn open(self, guests: Arc<dyn Interface>) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
+        let mut config = self.config;
+        config.interfaces.push(guests);
+        open_as(config, Some(self.choice))
+    }
+}
+
+/// Without a `choice`, the settings are those of the process alone.
+fn open_as(mut config: Config, choice: Option<Choice>) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
     let has_own_thread = std::mem::take(&mut config.own_thread);
-    let starting = start(config).boxed();
+    let starting = start(config, choice).boxed();
     match has_own_thread {
         true => own_thread::run(starting).boxed(),
         false => starting,
     }
 }
 
-async fn start(config: Config) -> Result<LocalNode, OpenError> {
+async fn start(config: Config, choice: Option<Choice>) -> Result<LocalNode, OpenError> {
     let runtime = Handle::try_current().map_err(|_| OpenError::NoRuntime)?;
     config.validate()?;
     let was_killed = presence::read(&manifest::root_of(&config.data_dir)).is_some();
-    let mut config = with_declarations(config)?;
+    let (mut config, choice) = match choice {
+        Some(choice) => (config, choice),
+        None => choose(config)?,
+    };
     presence::check_other_views(&config.data_dir, true).await?;
     let removed = unused::remove_for(&config).boxed().await;
     removed.map_err(|error| name_owner(error, &config.data_dir))?;
@@ -88,7 +108,7 @@ async fn start(config: Config) -> Result<LocalNode, OpenError> {
     }
     let has_no_client = config.run_mode.counts_downtime;
     // Without the runtime, the node has ended too.
-    drop(tokio::task::spawn_blocking(move || keeper.begin(&started, &config)).await);
+    drop(tokio::task::spawn_blocking(move || keeper.begin(&started, &config, choice)).await);
     node.running()
         .finishes_overdue
         .store(may_be_brief, Ordering::Relaxed);
@@ -99,20 +119,19 @@ async fn start(config: Config) -> Result<LocalNode, OpenError> {
     Ok(node)
 }
 
-/// Adds what the directory declares. A process that shares the directory has done that before it took the lock.
-fn with_declarations(config: Config) -> Result<Config, OpenError> {
-    if config.run_mode.role.is_some() {
-        return Ok(config);
+/// Adds what the directory declares to the settings of a program that does not share it.
+fn choose(own: Config) -> Result<(Config, Choice), OpenError> {
+    let mut survey = Survey::of(&own, Opener::Program, LastOwner::default());
+    if let Some(refusal) = survey.why_not_apply() {
+        return Err(OpenError::Shared {
+            directory: own.data_dir,
+            kind: refusal.kind,
+            reason: refusal.reason,
+        });
     }
-    let surveyed = Survey::of(&config, Opener::Program, LastOwner::default()).into_unshared();
-    let mut declared = surveyed.map_err(|reason| OpenError::Shared {
-        directory: config.data_dir.clone(),
-        kind: OpenErrorKind::Refused,
-        reason,
-    })?;
     // `concord start` keeps a relative path.
-    declared.data_dir = config.data_dir;
-    Ok(declared)
+    survey.config.data_dir = own.data_dir;
+    Ok((survey.config, survey.choice))
 }
 
 /// Makes the state show the time since the last stop, before the record is written and a client gets a lease.
@@ -147,7 +166,7 @@ fn may_have_holders(config: &Config, found: &Found) -> bool {
     let has_remote_holders = match found.record() {
         Some(record) => record.has_remote_holders,
         // The settings of a command say nothing about the program.
-        None => listens(config) || config.run_mode.record != RecordUse::Replaces,
+        None => listens(config) || config.run_mode.stands_in,
     };
     has_remote_holders
         || config.is_member()

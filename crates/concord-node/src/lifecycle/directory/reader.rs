@@ -98,7 +98,10 @@ impl Survey {
         config.memory_bytes = memory_bytes;
         config.log.segment_bytes = LOG_SEGMENT_BYTES_MIN;
         let around = InMemory(Arc::new(OverlayDisk::new(Arc::new(OsDisk))));
-        let (applied, ahead) = (Applied::new(&config, None, None), config.run_mode.clock_ahead);
+        let (applied, ahead) = (
+            Applied::new(&config, self.choice.clone(), None),
+            config.run_mode.clock_ahead,
+        );
         let node = open_with(config, Arc::new(around)).await?;
         applied.show_to(&node);
         if let Some(store) = usage_of(node.service().node()) {

@@ -56,6 +56,9 @@ pub struct ServerRecord {
     /// Whether it runs the node, and is no guest. A server before release 0.11 does not say so.
     #[doc(hidden)]
     pub has_node: bool,
+    /// Its setting `metrics.listen`.
+    #[doc(hidden)]
+    pub metrics_listen: Option<String>,
 }
 
 impl ServerRecord {

@@ -37,7 +37,9 @@ const FILES: [&str; 6] = [
 
 /// Returns the setting of a member, if the store was created outside every cluster by a process without a declaration.
 pub(super) fn foreign_to(config: &Config, found: &Found) -> Option<&'static str> {
-    let is_of_script = found.needs().is_some_and(super::needs::Needs::is_of_script);
+    let is_of_script = found
+        .program()
+        .is_some_and(super::recorded::ProgramSettings::is_of_script);
     config.cluster_setting().filter(|_| is_of_script)
 }
 

@@ -10,8 +10,8 @@ use std::process::{Command, Stdio};
 use concord_cli::{CliError, DirectorySettings};
 use concord_kv::Config;
 use concord_kv::config::ConfigErrorKind;
+use concord_kv::interface::directory::check_server;
 use concord_kv::interface::directory::server::ServerRecord;
-use concord_kv::interface::directory::{check_server, survey};
 
 use super::record::Record;
 use crate::os::daemon;
@@ -48,7 +48,10 @@ pub(super) fn restart(
 
 /// Checks that this process can take the place of the server that runs.
 pub(super) fn successor(path: &Path) -> Result<(), CliError> {
-    let next = beside_server(path)?;
+    let next = DirectorySettings::load(path)?;
+    files(&next.config, None)?;
+    let running = ServerRecord::running(path).and_then(|server| server.metrics_listen);
+    metrics(next.metrics_address(), running.as_deref())?;
     Ok(check_server(&next.config)?)
 }
 
@@ -62,21 +65,6 @@ pub(super) fn service(path: &Path, running: &ServerRecord) -> Result<(), CliErro
         check_server(&next.config)?;
     }
     Ok(())
-}
-
-/// Checks the settings in another process than the server that runs, and returns them.
-fn beside_server(path: &Path) -> Result<DirectorySettings, CliError> {
-    let next = DirectorySettings::load(path)?;
-    files(&next.config, None)?;
-    // The server has loaded an unchanged file, so it has the port itself.
-    if survey(&Config::at(path)).knows_settings_file() {
-        return Ok(next);
-    }
-    metrics(next.metrics_address(), None).map_err(|error| CliError::Stopped {
-        error: Box::new(error),
-        hint: "if the running server has this port, stop that server first".to_owned(),
-    })?;
-    Ok(next)
 }
 
 fn program(path: &Path) -> Result<(), CliError> {

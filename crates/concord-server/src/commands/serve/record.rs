@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use concord_cli::{CliError, ServeArgs};
+use concord_cli::{CliError, DirectorySettings, ServeArgs};
 use concord_core::version::MachineVersion;
+use concord_kv::Concord;
 use concord_kv::interface::directory::HeldFile;
 use concord_kv::interface::directory::server::ServerRecord;
 use concord_kv::interface::{random, store_capacity};
-use concord_kv::{Concord, Config};
 use concord_raft::os::usable_memory_bytes;
 
 use super::directory::HERE;
@@ -60,7 +60,8 @@ impl Record {
     }
 
     /// Writes the record if it has changed.
-    pub(super) fn refresh(&mut self, concord: &Concord, config: &Config) {
+    pub(super) fn refresh(&mut self, concord: &Concord, settings: &DirectorySettings) {
+        self.own.metrics_listen = settings.metrics_address().map(str::to_owned);
         self.own.has_new_program = stamp_of(&self.program) != self.own.program_stamp;
         let node = concord.running_node();
         self.own.has_node = node.is_some();
@@ -70,7 +71,7 @@ impl Record {
         self.own.lacks_memory = self
             .own
             .memory_bytes
-            .is_some_and(|own| match config.memory_bytes {
+            .is_some_and(|own| match settings.config.memory_bytes {
                 Some(stated) => stated > own,
                 None => limit.is_some_and(|limit| is_far_more(limit, store_capacity(own))),
             });

@@ -187,18 +187,13 @@ fn i34_a_copy_with_the_inode_of_its_original_is_a_copy() {
     let test = &machine.root.path().join("test");
     copy(&machine.dir, test);
     let inode = |dir: &Path| format!(r#""inode":{},"#, dir.metadata().unwrap().ino());
-    for name in ["program.json", "declared.json"] {
-        let record = fs::read_to_string(test.join(name)).unwrap();
-        if !record.contains("created_ns") {
-            return println!("SKIPPED: this file system does not record the creation of files");
-        }
-        assert!(record.contains(&inode(&machine.dir)));
-        fs::write(
-            test.join(name),
-            record.replace(&inode(&machine.dir), &inode(test)),
-        )
-        .unwrap();
+    let path = test.join("program.json");
+    let record = fs::read_to_string(&path).unwrap();
+    if !record.contains("created_ns") {
+        return println!("SKIPPED: this file system does not record the creation of files");
     }
+    assert!(record.contains(&inode(&machine.dir)));
+    fs::write(path, record.replace(&inode(&machine.dir), &inode(test))).unwrap();
     let before = files(machine.root.path());
     fails(test, "put k v", "is a copy");
     assert_eq!(health(test, "settings").0, 1);

@@ -117,8 +117,6 @@ async fn i34_a_start_with_only_a_capacity_follows_each_edit_of_the_file() {
     };
     write("declared").await;
     declare(dir, "audit.enabled = false");
-    // Only the binary loads the file.
-    ok(dir, "put loaded 1");
     write("edited").await;
     let lines = ok(dir, "audit export");
     assert_eq!(

@@ -48,7 +48,7 @@ pub fn stands_in(config: &Config) -> bool {
     }
     // No program is recorded after a restore, an earlier release or a killed first start. The server is then the program
     // only if `concord.toml` or the last owner says so.
-    config.settings_file.is_none() && !Directory::at(&config.data_dir).record().is_on_demand
+    !config.is_of_file() && !Directory::at(&config.data_dir).record().is_on_demand
 }
 
 /// Checks that `concord serve` with these settings could own its directory, and changes nothing.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use concord_node::config::Config;
 use concord_node::directory::{
     Fingerprint, GuestDeclaration, HeldFile, Opener, Role, Survey, Time, check_other_views,
-    lacking_safeguards, record_settings_file,
+    lacking_safeguards,
 };
 use concord_node::{LocalNode, OpenError, OpenErrorKind};
 use concord_remote::Link as _;
@@ -147,7 +147,12 @@ impl Discovery {
         self.link.set_peer(self.directory.describe_owner(process));
         // I34: the server with `concord.toml` has a declaration, so a command hands over to it as well.
         let has_claim = !self.role.stands_in() || (self.role.is_server() && self.config.declares());
-        let can_own = has_claim && self.survey(is_takeover).to_own().is_ok();
+        let survey = has_claim.then(|| self.survey(is_takeover));
+        // This comes before the greeting, so the owner continues, and the directory gets no file.
+        if let Some(Err(refusal)) = survey.as_ref().map(Survey::check_groups) {
+            return Ok(Err(self.directory.refusal(refusal, false)));
+        }
+        let can_own = survey.is_some_and(|survey| survey.to_own().is_ok());
         if !self.role.stands_in() && self.declaration.lock().is_none() {
             *self.declaration.lock() = GuestDeclaration::show(&self.config);
         }
@@ -181,9 +186,7 @@ impl Discovery {
 
     /// I34: a guest names each of its safeguards that the owner lacks. The health check of the owner does so too.
     pub(super) async fn report_lacking(&self) {
-        if self.role.is_server() {
-            record_settings_file(&self.config);
-        } else if self.role.stands_in() {
+        if self.role.stands_in() {
             return;
         }
         let deadline = Instant::now() + RECORD_TIMEOUT;
@@ -255,8 +258,9 @@ impl Discovery {
         let config = survey
             .to_own()
             .map_err(|it| Miss::Unable(self.directory.refusal(it, true)))?;
+        let handover = owner::handover(config, self.role);
         self.declaration.lock().take();
-        Ok(Found::Node(owner::open(config, self.role, lock).await?))
+        Ok(Found::Node(owner::open(survey, self.role, handover, lock).await?))
     }
 
     /// Loads the store, and checks the decision with what it shows.

@@ -10,7 +10,7 @@ use concord_audit::Origin;
 use concord_core::memory::MemoryPlan;
 use concord_input::path::FileId;
 use concord_node::config::{Config, ConfigError};
-use concord_node::directory::{GuestLock, Role};
+use concord_node::directory::{GuestLock, Role, Survey};
 use concord_node::interface::{Bound, Interface, Server, Tls};
 use concord_node::{LocalNode, OpenError, OpenErrorKind};
 use concord_raft::StopReason;
@@ -36,7 +36,12 @@ const CALLS_BEFORE_CLOSING: Duration = Duration::from_millis(500);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Opens the node of a directory whose lock this process has taken.
-pub(super) async fn open(config: &Config, role: Role, lock: Lock) -> Result<LocalNode, OpenError> {
+pub(super) async fn open(
+    survey: Survey,
+    role: Role,
+    handover: Handover,
+    lock: Lock,
+) -> Result<LocalNode, OpenError> {
     lock.change_record(|record| {
         record.is_starting = true;
         if !role.stands_in() {
@@ -47,9 +52,7 @@ pub(super) async fn open(config: &Config, role: Role, lock: Lock) -> Result<Loca
     upload::remove_all(directory.path());
     #[cfg(test)]
     super::stamps::planted::before_takeover(directory.path());
-    let handover = handover(config, role);
-    let config = config.clone().interface(Guests(Arc::clone(&lock), handover));
-    let opened = concord_node::open(config).await;
+    let opened = survey.open(Arc::new(Guests(Arc::clone(&lock), handover))).await;
     if let Some(unused) = lock.lock().take() {
         unused.change_record(|record| record.is_starting = false);
     }
@@ -64,7 +67,7 @@ pub(super) async fn open(config: &Config, role: Role, lock: Lock) -> Result<Loca
 }
 
 /// Returns to whom this owner hands its directory over.
-fn handover(config: &Config, role: Role) -> Handover {
+pub(super) fn handover(config: &Config, role: Role) -> Handover {
     if role.stands_in() {
         return Handover::Always;
     }

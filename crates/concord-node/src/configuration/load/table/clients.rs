@@ -18,6 +18,8 @@ rows! {
         "run the node on one thread of its own, outside the runtime of the program that embeds it";
     "shared": boolean => (node.shared),
         "let other processes of this machine, and `concord --dir`, use the data directory at the same time";
+    "declared": boolean => (node.is_declared),
+        "replace the backups and the audit log that the data directory has recorded, also by fewer settings or by none; a settings file and peers imply this";
 
     "auth.mode": choice<AuthMode> => (node.auth),
         "`on`: each request needs a token, which determines its permissions. `off`: every client that reaches a listener may do everything, unless `etcdctl auth enable` has run";

@@ -15,15 +15,15 @@ use tokio::runtime::Handle;
 
 use super::advance_clock;
 use crate::configuration::config::Config;
-use crate::configuration::settings::run_mode::RecordUse;
 use crate::lifecycle::client_writes::has_writes;
 use crate::lifecycle::directory::applied::Applied;
 use crate::lifecycle::directory::backup_folder::BackupFolder;
-use crate::lifecycle::directory::declared::{Declarations, GuestDeclaration, record_settings_file};
+use crate::lifecycle::directory::choice::Choice;
 use crate::lifecycle::directory::fence::Fence;
+use crate::lifecycle::directory::guests::GuestDeclaration;
 use crate::lifecycle::directory::manifest::{self, Found, Manifest, Usage};
-use crate::lifecycle::directory::needs::{Needs, memory_of};
 use crate::lifecycle::directory::presence::{Finding, LOOK_INTERVAL, Presence};
+use crate::lifecycle::directory::recorded::{ProgramSettings, memory_of};
 use crate::lifecycle::directory::{Role, server};
 use crate::lifecycle::local::{LocalNode, WeakNode};
 
@@ -67,7 +67,7 @@ impl Keeper {
         let is_server = config.role().is_server();
         Self {
             data_dir: manifest::absolute(&config.data_dir),
-            is_command: config.run_mode.record == RecordUse::Keeps,
+            is_command: config.run_mode.stands_in,
             is_member: config.is_member(),
             listens,
             server_memory_bytes: is_server.then(|| memory_of(config)).flatten(),
@@ -97,20 +97,27 @@ impl Keeper {
     }
 
     /// Writes the record of a node that has started. Blocks.
-    pub(super) fn begin(&self, node: &LocalNode, config: &Config) {
+    pub(super) fn begin(&self, node: &LocalNode, config: &Config, choice: Choice) {
         let root = manifest::root_of(&self.data_dir);
-        record_settings_file(config);
+        // Release 0.12 would take an outdated copy of `concord.toml` from this file. Most directories do not have it.
+        drop(std::fs::remove_file(self.data_dir.join("declared.json")));
         GuestDeclaration::remove_ended(&self.data_dir);
         let found = Found::read(&root);
         let written = found.record().cloned();
         let mut record = written.clone().unwrap_or_default();
         record.has_remote_holders |= self.listens || (written.is_none() && self.is_command);
-        let own = Needs::of(config, node.service().backups().key_id());
-        let applied = Applied::new(config, Some(own.clone()), self.backup_folder.clone());
-        if !self.is_command {
-            record.program = Some(self.program_with(own, config, &found));
-            record.is_running = true;
+        record.program = choice.program(
+            config,
+            node.service().backups().key_id(),
+            found.program(),
+            &self.data_dir,
+        );
+        record.is_running |= !self.is_command;
+        if let (Some(earlier), Some(program)) = (found.program(), &record.program) {
+            warn_of_dropped(&earlier.dropped_by(program));
         }
+        choice.log_continued();
+        let applied = Applied::new(config, choice, self.backup_folder.clone());
         self.node.get_or_init(|| node.downgrade());
         let mut kept = self.kept.lock();
         let kept = kept.insert(Kept {
@@ -125,29 +132,6 @@ impl Keeper {
             tracing::warn!("{}: {}", problem.message, problem.advice);
         }
         applied.show_to(node);
-    }
-
-    /// Returns the program of the directory from this start on. `own` are the needs of this node.
-    fn program_with(&self, mut own: Needs, config: &Config, found: &Found) -> Needs {
-        let declared = Declarations::of(&self.data_dir, found, config.settings_file.as_deref());
-        own.from_file = Some(config.run_mode.from_file);
-        match (config.run_mode.record, declared.first(), found.needs()) {
-            (RecordUse::Continues, Some(program), _) => own = own.continuing(program, &self.data_dir),
-            (RecordUse::KeepsSafeguards, Some(program), _) => {
-                own.keep_unreached(program, config, &self.data_dir);
-                warn_of_dropped(&program.dropped_by(&own));
-            }
-            (RecordUse::Replaces | RecordUse::Keeps, _, Some(program)) => {
-                warn_of_dropped(&program.dropped_by(&own));
-                if config.run_mode.keeps_capacity {
-                    own.memory_bytes = program.memory_bytes;
-                }
-            }
-            (RecordUse::Continues | RecordUse::KeepsSafeguards, None, _)
-            | (RecordUse::Replaces | RecordUse::Keeps, _, None) => {}
-        }
-        own.measure_unused(&self.data_dir);
-        own
     }
 
     fn follow_store(&self, kept: &mut Kept, node: &Node<Store>) {
@@ -178,9 +162,9 @@ impl Keeper {
         }
     }
 
-    fn follow_folders(&self, program: &mut Needs) {
+    fn follow_folders(&self, program: &mut ProgramSettings) {
         // The record of a copy keeps the folders of its original.
-        if !program.here(&self.data_dir).is_original {
+        if !program.is_of(&self.data_dir) {
             return;
         }
         // A node records the folder of its backups, and not whatever it finds at that path.
@@ -284,8 +268,7 @@ fn differs(now: Usage, recorded: Usage) -> bool {
 fn warn_of_dropped(settings: &[&str]) {
     if !settings.is_empty() {
         tracing::warn!(
-            "this start turns off what the last program of this data directory had: {}. If this process is not that \
-             program, open the directory with `Config::stand_in()`",
+            "this start turns off what the last program of this data directory had: {}",
             settings.join(", ")
         );
     }

@@ -3,14 +3,19 @@
 use std::path::Path;
 use std::{fs, io};
 
-use crate::lifecycle::directory::needs::Needs;
+use crate::lifecycle::directory::recorded::ProgramSettings;
 use crate::lifecycle::directory::{Role, manifest};
 use crate::os;
 
 const ROOT: u32 = 0;
 
 /// Returns the user whose directory this process would spoil as its owner.
-pub(super) fn other_user(role: Role, needs: Option<&Needs>, root: &Path) -> Option<u32> {
+pub(super) fn other_user(
+    role: Role,
+    starts_program: bool,
+    program: Option<&ProgramSettings>,
+    root: &Path,
+) -> Option<u32> {
     let user = os::user()?;
     let identity = root.join("identity");
     let Some(store_user) = os::user_of(&identity) else {
@@ -20,14 +25,14 @@ pub(super) fn other_user(role: Role, needs: Option<&Needs>, root: &Path) -> Opti
         return Some(store_user);
     }
     // On a mount that forces an owner, the files of every user have that one. So the recorded user may continue.
-    if needs.is_some_and(|needs| needs.user == Some(user) && needs.files_user != needs.user) {
+    if program.is_some_and(|program| program.user == Some(user) && program.files_user != program.user) {
         return None;
     }
     // A platform may give each start of an application another user with the same group. So any user but root may start it.
-    if role == Role::Application && user != ROOT {
+    if role == Role::Application && starts_program && user != ROOT {
         return None;
     }
-    let last_user = match needs {
+    let last_user = match program {
         Some(_) => os::user_of(&root.join(manifest::NAME))?,
         None => store_user,
     };

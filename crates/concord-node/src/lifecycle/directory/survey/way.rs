@@ -1,7 +1,6 @@
 //! Chooses whether a process owns a directory or only reads it, and says what the user of a reader must know.
 
 use super::Survey;
-use crate::lifecycle::directory::declared::has_file;
 use crate::lifecycle::directory::{Opener, Refusal, Time, server};
 
 impl Survey {
@@ -35,7 +34,7 @@ impl Survey {
         match self.recorded_role() {
             Some(role) => role.is_server(),
             // A restored directory without `concord.toml` may be meant for `concord start`, which a server would block.
-            None => has_file(&self.config.data_dir),
+            None => self.file.exists(),
         }
     }
 

@@ -9,7 +9,7 @@ use concord_raft::os::OsDisk;
 use concord_raft::ports::Disk as _;
 use serde::{Deserialize, Serialize};
 
-use super::{ARCHIVE_FOLDER, ENCRYPTED_MARKER, Here, absolute, of_original, text_of};
+use super::{ARCHIVE_FOLDER, ENCRYPTED_MARKER, absolute, text_of};
 use crate::os;
 
 /// A folder. One inside the data directory has a relative path, so that it moves with that.
@@ -67,6 +67,13 @@ impl Folder {
     /// Looks again at the path of a folder outside the data directory.
     pub(in crate::lifecycle::directory) fn present(&self) -> Self {
         Self::at(Path::new(&self.path))
+    }
+
+    /// Takes what an earlier look has found at this path.
+    pub(in crate::lifecycle::directory) fn remember(&mut self, earlier: &Self) {
+        if earlier.path == self.path && earlier.exists() {
+            self.clone_from(earlier);
+        }
     }
 
     /// Returns whether the folder existed when it was looked at.
@@ -175,7 +182,7 @@ impl Folder {
     }
 
     /// Returns whether two paths mean one folder, which need not exist yet.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    pub(in crate::lifecycle::directory) fn is_same(&self, other: &Self) -> bool {
         (self.exists() && self.is_identical(other)) || self.without_parents() == other.without_parents()
     }
 
@@ -190,15 +197,12 @@ impl Folder {
     }
 
     /// Returns the path at which this process finds the folder of a setting, or why it does not.
-    pub(super) fn reach(&self, setting: &str, here: Here<'_>) -> Result<PathBuf, String> {
-        let path = here.data_dir.join(&self.path);
+    pub(super) fn reach(&self, setting: &str, data_dir: &Path) -> Result<PathBuf, String> {
+        let path = data_dir.join(&self.path);
         if !self.is_outside() {
             return Ok(path);
         }
-        if !here.is_original {
-            return Err(of_original(&format!("{setting} ({})", self.path)));
-        }
-        if self.exists() && self.is_continued_by(&self.present(), here.data_dir) {
+        if self.exists() && self.is_continued_by(&self.present(), data_dir) {
             return Ok(path);
         }
         // The program creates a new folder when it needs it. This process does so only if it has that volume.

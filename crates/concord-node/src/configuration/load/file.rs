@@ -1,29 +1,42 @@
-//! Reads a TOML file into dotted names with their lines, and writes values as TOML.
+//! Reads the settings of a TOML file, each with its line.
 
 use std::path::Path;
 
 use concord_input::text::TextFile;
 use concord_input::value::hidden_in;
-use concord_kv::config::{ConfigError, SettingSource};
-use concord_kv::interface::load::{self, Raw};
 use toml::de::{DeTable, DeValue};
+
+use super::layers::Layers;
+use super::raw::Raw;
+use super::table;
+use crate::configuration::config::{ConfigError, SettingSource};
 
 /// One setting in a file.
 pub(super) struct Line {
     pub(super) key: String,
     pub(super) raw: Raw,
-    pub(super) place: SettingSource,
+    pub(super) source: SettingSource,
 }
 
-/// Reads the file at `path`. Returns its settings in the order of their names.
-pub(super) fn read(path: &Path) -> Result<Vec<Line>, ConfigError> {
-    let unreadable = |source| ConfigError::Unreadable {
-        path: path.to_owned(),
-        source,
-    };
-    parse(path, &TextFile::read(path).map_err(unreadable)?.text)
+impl Layers {
+    /// Sets the valid settings of a file. Returns the errors of the others, or that of the file. Blocks.
+    pub fn set_file(&mut self, path: &Path) -> Vec<ConfigError> {
+        let unreadable = |source| ConfigError::Unreadable {
+            path: path.to_owned(),
+            source,
+        };
+        let file = TextFile::read(path).map_err(unreadable);
+        match file.and_then(|file| parse(path, &file.text)) {
+            Ok(lines) => {
+                let set = |line: Line| self.set(&line.key, line.raw, line.source).err();
+                lines.into_iter().filter_map(set).collect()
+            }
+            Err(error) => vec![error],
+        }
+    }
 }
 
+/// Returns the settings in the text of a file, in the order of their names.
 pub(super) fn parse(path: &Path, text: &str) -> Result<Vec<Line>, ConfigError> {
     let table = DeTable::parse(text).map_err(|error| {
         let line = line_at(text, error.span().map_or(0, |span| span.start));
@@ -42,7 +55,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<Vec<Line>, ConfigError> {
 
 /// Returns whether there are settings below this name.
 fn is_section(name: &str) -> bool {
-    let mut keys = load::all().map(|setting| setting.key);
+    let mut keys = table::all().map(|setting| setting.key);
     keys.any(|key| key.strip_prefix(name).is_some_and(|rest| rest.starts_with('.')))
 }
 
@@ -60,14 +73,14 @@ fn flatten(path: &Path, text: &str, prefix: &str, table: &DeTable<'_>, lines: &m
                 continue;
             }
         }
-        let place = SettingSource::File {
+        let source = SettingSource::File {
             path: path.to_owned(),
             line: line_at(text, name.span().start),
         };
         lines.push(Line {
             key,
             raw: raw(value.get_ref()),
-            place,
+            source,
         });
     }
 }
@@ -88,11 +101,6 @@ fn raw(value: &DeValue<'_>) -> Raw {
         DeValue::Datetime(_) => Raw::Other("a date"),
         DeValue::Table(_) => Raw::Other("a table"),
     }
-}
-
-/// Returns a value as TOML.
-pub(super) fn written(value: &Raw) -> String {
-    value.written(|text| toml::Value::String(text.to_owned()).to_string())
 }
 
 fn line_at(text: &str, offset: usize) -> usize {

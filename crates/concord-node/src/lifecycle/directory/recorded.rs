@@ -6,6 +6,8 @@ mod audit;
 mod backup;
 mod folder;
 mod location;
+mod sources;
+mod value;
 
 use std::fs;
 use std::path::Path;
@@ -15,15 +17,17 @@ use concord_core::memory::node_memory_bytes;
 use concord_raft::os::usable_memory_bytes;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::audit::AuditNeeds;
-pub(super) use self::backup::BackupNeeds;
+pub(super) use self::audit::AuditSettings;
+pub(super) use self::backup::{BackupSettings, UNKNOWN_KEY};
 pub(super) use self::folder::{Folder, acceptance, cluster_of};
+pub(super) use self::location::Location;
+use self::sources::EarlierSources;
+pub(super) use self::sources::{Origin, Source, Sources};
+pub(super) use self::value::{Group, Setting, Value};
 use super::Role;
-use super::copy::of_original;
 use super::manifest::{absolute, root_of};
 use crate::backups::location::DIRECTORY as BACKUPS;
 use crate::configuration::config::{AuthMode, Config};
-use crate::configuration::settings::run_mode::FromFile;
 use crate::memory::files::FilesInMemory;
 use crate::os;
 
@@ -34,7 +38,7 @@ pub(super) const ENCRYPTED_MARKER: &str = "encrypted.marker";
 
 /// What a process must keep to when it stands in for the program.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub(super) struct Needs {
+pub(super) struct ProgramSettings {
     pub(super) data_dir: Folder,
     /// The user of the process, and that of a file which it has created. They differ on a mount that forces an owner.
     pub(super) user: Option<u32>,
@@ -43,9 +47,9 @@ pub(super) struct Needs {
     /// Whether the program is `concord serve`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_on_demand: bool,
-    /// Whether the settings are a declaration. Release 0.7 does not record this: see [`Needs::declares`].
+    /// Whether the settings are a declaration. Release 0.7 does not record this: see [`ProgramSettings::declares`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_declared: bool,
+    pub(super) is_declared: bool,
     /// Whether a stand-in has created the store, and no program has run since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_stand_in: bool,
@@ -56,11 +60,14 @@ pub(super) struct Needs {
     pub(super) files_in_memory: bool,
     pub(super) value_bytes_max: usize,
     pub(super) segment_bytes: u64,
-    pub(super) audit: Option<AuditNeeds>,
-    pub(super) backup: BackupNeeds,
-    /// Only in the record of a program. Release 0.11 does not record this.
+    pub(super) audit: Option<AuditSettings>,
+    pub(super) backup: BackupSettings,
+    /// Only in the record of a program. Release 0.12 and earlier ones do not record this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) from_file: Option<FromFile>,
+    pub(super) sources: Option<Sources>,
+    /// What release 0.12 records instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    from_file: Option<EarlierSources>,
     /// The size of what the settings leave unused. It grows only if a program of an earlier release uses it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     unused_audit_bytes: Option<u64>,
@@ -68,19 +75,68 @@ pub(super) struct Needs {
     unused_archive_bytes: Option<u64>,
 }
 
-/// The data directory, as a process sees it now.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Here<'a> {
-    pub(super) data_dir: &'a Path,
-    /// Whether it is the directory in which the record was written, and no copy.
-    pub(super) is_original: bool,
+/// Both groups. `None`: no setting of that group differs from its default.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Groups {
+    pub(super) audit: Option<AuditSettings>,
+    pub(super) backups: Option<BackupSettings>,
 }
 
-impl Needs {
-    /// Returns the needs of a running program. `key_id` is that of its backups.
-    pub(super) fn of(config: &Config, key_id: Option<String>) -> Self {
+impl Groups {
+    pub(super) fn of(settings: &ProgramSettings) -> Self {
+        Self {
+            audit: settings.audit.clone(),
+            backups: settings.backups().cloned(),
+        }
+    }
+
+    /// Returns the groups in the settings of a process. Blocks.
+    pub(super) fn stated_by(config: &Config) -> Self {
+        let data_dir = absolute(&config.data_dir);
+        let backups = BackupSettings::of(&config.backup, &data_dir);
+        Self {
+            audit: config
+                .audit
+                .as_ref()
+                .map(|audit| AuditSettings::of(audit, &data_dir)),
+            backups: (backups != BackupSettings::default()).then_some(backups),
+        }
+    }
+
+    pub(super) fn locations(&self) -> impl Iterator<Item = Location> + use<> {
+        let of_backups = self.backups.as_ref().and_then(Group::location);
+        of_backups
+            .into_iter()
+            .chain(self.audit.as_ref().and_then(Group::location))
+    }
+}
+
+/// What a process has for a group that it continues.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Means<'a> {
+    pub(super) data_dir: &'a Path,
+    /// The settings with which it has come. They may have a secret or credentials.
+    pub(super) own: &'a Config,
+    /// Those of `concord.toml`, which may have them too.
+    pub(super) file: Option<&'a Config>,
+    /// The settings of the group that its start repeats. It uses its own folder, key and secret for these.
+    pub(super) repeated: &'a [&'static str],
+    /// Whether it starts as the program. It then runs while the folder of its backups is away.
+    pub(super) starts_program: bool,
+}
+
+impl<'a> Means<'a> {
+    fn configs(self) -> impl Iterator<Item = &'a Config> {
+        [self.own].into_iter().chain(self.file)
+    }
+}
+
+impl ProgramSettings {
+    /// Returns these settings of a process in the form of the record. Blocks.
+    pub(super) fn of(config: &Config) -> Self {
         let data_dir = absolute(&config.data_dir);
         let role = config.role();
+        let groups = Groups::stated_by(config);
         Self {
             data_dir: Folder::at(&data_dir),
             user: os::user(),
@@ -96,11 +152,9 @@ impl Needs {
             files_in_memory: FilesInMemory::memory_with_files(config).is_some(),
             value_bytes_max: config.value_bytes_max,
             segment_bytes: config.log.segment_bytes,
-            audit: config
-                .audit
-                .as_ref()
-                .map(|audit| AuditNeeds::of(audit, &data_dir)),
-            backup: BackupNeeds::of(&config.backup, key_id, &data_dir),
+            audit: groups.audit,
+            backup: groups.backups.unwrap_or_default(),
+            sources: None,
             from_file: None,
             unused_audit_bytes: None,
             unused_archive_bytes: None,
@@ -114,68 +168,19 @@ impl Needs {
         self.unused_archive_bytes = (!has_archive).then(|| archive_bytes(data_dir));
     }
 
-    /// Returns what a program without settings takes from `concord.toml`, if these are the needs of that file.
-    pub(super) const fn parts(&self) -> FromFile {
-        FromFile {
-            audit: self.audit.is_some(),
-            schedule: self.backup.interval_ms.is_some(),
-            archive: self.backup.continuous,
-            location: self.backup.has_location() || self.backup.key_id.is_some(),
-            memory: false,
-        }
-    }
-
-    /// Returns these needs with only the backups that a start continues.
-    pub(super) fn backups_left_by(&self, start: &Config) -> Self {
-        let data_dir = absolute(&start.data_dir);
-        let here = self.here(&data_dir);
-        Self {
-            audit: None,
-            backup: self
-                .backup
-                .left_by(start, self.from_file.unwrap_or_default(), here),
-            ..self.clone()
-        }
-    }
-
-    /// Keeps the safeguards of the last program that a start should continue, but cannot reach.
-    pub(super) fn keep_unreached(&mut self, program: &Self, start: &Config, data_dir: &Path) {
-        let mut left = program.backups_left_by(start);
-        if start.run_mode.backups_gap.is_none() {
-            left.backup = BackupNeeds::default();
-        } else if left.backup != BackupNeeds::default() {
-            self.backup.keep_unreached(&left.backup);
-        }
-        if start.run_mode.lacks_audit {
-            left.audit.clone_from(&program.audit);
-            self.audit.clone_from(&program.audit);
-        }
-        self.keep_original(&left, data_dir);
-    }
-
-    /// Returns the needs of a process that runs no node.
-    pub(super) fn without_node(config: &Config) -> Self {
-        let backup = &config.backup;
-        // A pipe can be read only once.
-        let is_readable = backup
-            .encryption_key_file
-            .as_ref()
-            .is_none_or(|file| file.is_file());
-        let keys = is_readable.then(|| backup.encryption_keys().ok()).flatten();
-        let key_id = keys.and_then(|keys| keys.ids().first().map(ToString::to_string));
-        Self {
-            files_user: None,
-            ..Self::of(config, key_id)
-        }
-    }
-
-    /// Returns the needs that `concord.toml` declares with these settings.
+    /// Returns the program that `concord.toml` describes with these settings. Blocks.
     pub(super) fn of_file(config: &Config) -> Self {
         Self {
             is_on_demand: true,
             is_declared: true,
-            ..Self::without_node(config)
+            memory_bytes: config.memory_bytes,
+            ..Self::of(config)
         }
+    }
+
+    /// Returns the backups, if they have any setting.
+    pub(super) fn backups(&self) -> Option<&BackupSettings> {
+        Some(&self.backup).filter(|backup| **backup != BackupSettings::default())
     }
 
     /// Returns the role of the recorded program.
@@ -192,7 +197,7 @@ impl Needs {
     /// Returns whether a start with defaults must continue these settings.
     pub(super) fn declares(&self) -> bool {
         let is_member = self.has_peers || self.from_archive;
-        self.is_declared || is_member || self.audit.is_some() || self.backup != BackupNeeds::default()
+        self.is_declared || is_member || self.audit.is_some() || self.backups().is_some()
     }
 
     /// Returns whether only the server or a stand-in has been the program of this store.
@@ -209,36 +214,21 @@ impl Needs {
                 .is_some_and(|bytes| archive_bytes(data_dir) > bytes)
     }
 
-    /// Returns these needs of a guest that has taken over, with what only a start of the program changes.
-    pub(super) fn continuing(mut self, program: &Self, data_dir: &Path) -> Self {
-        self.memory_bytes = program.memory_bytes.or(self.memory_bytes);
+    /// Leaves the role to `program`, whose settings this process continues.
+    pub(super) const fn continue_as(&mut self, program: &Self) {
         // I34: only a process with a declaration of its own becomes the program.
         self.is_on_demand = program.is_on_demand && (self.is_on_demand || !self.is_declared);
         self.is_stand_in = program.is_stand_in && !self.is_declared;
         self.is_declared |= program.is_declared;
         self.requires_tokens |= program.requires_tokens;
-        self.audit = self.audit.or_else(|| program.audit.clone());
-        self.backup.continue_from(&program.backup);
-        let both = self.from_file.zip(program.from_file);
-        self.from_file = both.map(|(own, program)| FromFile {
-            audit: own.audit || program.audit,
-            schedule: own.schedule || program.schedule,
-            archive: own.archive || program.archive,
-            location: own.location || program.location,
-            memory: program.memory,
-        });
-        self.keep_original(program, data_dir);
-        self
     }
 
-    pub(super) fn here<'a>(&self, data_dir: &'a Path) -> Here<'a> {
-        Here {
-            data_dir,
-            is_original: self.data_dir.is_identical(&Folder::at(data_dir)),
-        }
+    /// Returns whether these settings were recorded in this directory, and it is no copy. Blocks.
+    pub(super) fn is_of(&self, data_dir: &Path) -> bool {
+        self.data_dir.is_identical(&Folder::at(data_dir))
     }
 
-    /// Returns the settings of these needs that `next` lacks.
+    /// Returns the safeguards of these settings that `next` lacks.
     pub(super) fn dropped_by(&self, next: &Self) -> Vec<&'static str> {
         let settings = [
             ("the audit log", self.audit.is_some() && next.audit.is_none()),
@@ -249,17 +239,19 @@ impl Needs {
             ("the archive", self.backup.continuous && !next.backup.continuous),
             (
                 "the encryption of backups",
-                self.backup.key_id.is_some() && next.backup.key_id.is_none(),
+                self.backup.has_key() && !next.backup.has_key(),
             ),
         ];
         let dropped = settings.into_iter().filter(|(_, is_dropped)| *is_dropped);
         dropped.map(|(name, _)| name).collect()
     }
 
-    /// Returns the safeguards of these needs that a node with the needs `owner` does not provide.
+    /// Returns the safeguards of these settings that a node with the settings `owner` does not provide.
     pub(super) fn lacked_by(&self, owner: &Self) -> Vec<&'static str> {
         let mut lacked = self.dropped_by(owner);
+        // A guest that names no location continues that of the owner.
         if self.backup.is_regular()
+            && self.backup.has_location()
             && owner.backup.is_regular()
             && !self.backup.has_location_of(&owner.backup)
         {
@@ -270,7 +262,7 @@ impl Needs {
 }
 
 fn audit_bytes(data_dir: &Path) -> u64 {
-    bytes_in(&data_dir.join(AuditNeeds::DEFAULT_DIR))
+    bytes_in(&data_dir.join(AuditSettings::DEFAULT_DIR))
 }
 
 fn archive_bytes(data_dir: &Path) -> u64 {
