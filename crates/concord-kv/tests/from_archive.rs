@@ -304,7 +304,7 @@ async fn an_empty_mount_point_gets_no_archive() {
             tokio::time::timeout(Duration::from_millis(500), async { db.archived(revision).await });
         assert!(!matches!(archived.await, Ok(Ok(_))));
         let error = db.shutdown().await.unwrap_err().to_string();
-        assert!(error.contains("is mounted"), "{error}");
+        assert!(error.contains("mount its disk"), "{error}");
         let names = std::fs::read_dir(&place)
             .unwrap()
             .map(|entry| entry.unwrap().file_name());

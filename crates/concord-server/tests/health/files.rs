@@ -145,7 +145,9 @@ async fn a_node_replaces_a_lost_identity_snapshot_or_scheduled_backup() {
     assert_eq!(paths(&scene.path("node-1/snapshots"), ".snap").len(), 1);
 
     // A job that moves every backup away gets no further one in this interval.
-    fs::remove_dir_all(&place).unwrap();
+    for backup in paths(&place, ".backup") {
+        fs::remove_file(backup).unwrap();
+    }
     let waits = async || !is_ok(&scene).await && scene.node(1).log().contains("only once in each interval");
     assert!(within(PATIENCE, waits).await);
     assert_eq!(paths(&place, ".backup"), [""; 0]);
