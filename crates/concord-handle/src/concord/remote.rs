@@ -310,6 +310,18 @@ impl Remote {
         decode(&answer?, effect)
     }
 
+    /// Sends a transaction that only reads. A repetition does no harm, so it needs no id.
+    pub(super) async fn read_txn(
+        &self,
+        request: &Request,
+        packing: CompressionMode,
+        timeout: Duration,
+    ) -> Result<Reply, Error> {
+        request.check(u64::MAX)?;
+        let call = call::encoded(&(WRITE, (packing, request.to_bytes())));
+        self.send(Ok(call), Kind::Reads, Some(timeout)).await
+    }
+
     pub(super) async fn wait_until_ready(&self, timeout: Duration) -> Result<(), Error> {
         let (began, concord) = (Instant::now(), Concord::from(self.calls.clone()));
         let mut failure = Error::new(ErrorKind::NotReady, "no server has answered");

@@ -29,7 +29,7 @@ use concord_core::command::{Command, Lifetime, TouchItem};
 use concord_core::ids::{LeaseId, Revision, Timestamp};
 use concord_core::index::IndexName;
 use concord_core::key::{Key, KeyRange};
-use concord_core::options::ReadPlan;
+use concord_core::options::{CompressionMode, ReadPlan};
 use concord_core::record::{Record, StoredRecord};
 use concord_core::reply::{Reply, RequestPart, TouchOutcome};
 use concord_core::request::Request;
@@ -43,7 +43,7 @@ use super::bulk::Item;
 use super::condition::Predicate;
 use super::convert::{IntoValue, ttl_millis};
 use super::write::{Stores, Write, WriteKind, key_of, parts, unexpected_reply};
-use super::{Concord, LookupPage, call};
+use super::{Concord, LookupPage, by_backend, call};
 use crate::error::Error;
 use concord_value::Doc;
 
@@ -59,9 +59,29 @@ impl Concord {
     ///
     /// # Consistency
     ///
-    /// That of [`Concord::put`]. A transaction always goes through the log, even if it only reads.
+    /// That of [`Concord::put`]. A transaction that has nothing but reads in [`Transaction::then`], and no idempotency key, is
+    /// a `leader` read instead, which does not go through the log.
     pub fn txn(&self) -> Write<'_, Transaction> {
         self.draft(Transaction::new())
+    }
+
+    /// Reads keys and ranges at one revision, with one transaction. Unlike [`Concord::txn`], a remote handle sends it as a
+    /// read, which needs no further request for a write id.
+    #[doc(hidden)]
+    pub async fn read_together(&self, all: Vec<Keys>) -> Result<Transacted, Error> {
+        let gets = all.into_iter().map(|keys| Operation::Get { keys, limit: None });
+        let mut request = Request::from(Command::Txn(Txn {
+            success: gets.collect(),
+            ..Txn::default()
+        }));
+        request.admit_long_lists();
+        let timeout = self.request_timeout();
+        let packing = CompressionMode::Configured;
+        let reply = by_backend! { self.answering(),
+            local => local.service().perform(local.caller(), request, packing, timeout).await,
+            remote => remote.read_txn(&request, packing, timeout).await,
+        };
+        Transaction::answer(reply?).ok_or_else(unexpected_reply)
     }
 
     /// Runs a transaction with the limits of a closure's commit. It succeeds only if each range has its number of keys.

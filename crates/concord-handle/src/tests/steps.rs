@@ -16,6 +16,46 @@ async fn open_with_tenant() -> (Concord, Concord) {
 }
 
 #[tokio::test]
+async fn a_transaction_that_only_reads_gets_the_answer_of_the_log_without_an_entry() {
+    use crate::txn::{between, key, prefix};
+
+    let db = crate::Concord::open(crate::Config::temporary()).await.unwrap();
+    db.put_many([("a/1", "x"), ("a/2", "y"), ("b", "z")])
+        .await
+        .unwrap();
+    db.put("packed", "p".repeat(100_000))
+        .compress(true)
+        .await
+        .unwrap();
+    let reads = || {
+        let ranges = db.txn().then(prefix("a/").get()).then(prefix("a/").get_first(1));
+        let ranges = ranges
+            .then(prefix("a/").get_first(2))
+            .then(between("x", "y").get());
+        ranges
+            .then(key("b").get())
+            .then(key("absent").get())
+            .then(key("packed").get())
+    };
+    let applied = || db.service().node().published().view.applied();
+    let before = applied();
+    for _ in 0..20 {
+        reads().await.unwrap();
+    }
+    // The node has entries of its own, such as its size.
+    assert!(applied().get() < before.get() + 20);
+    let from_view = reads().await.unwrap();
+    let from_log = reads().idempotency_key("once").await.unwrap();
+    assert_eq!(format!("{from_view:?}"), format!("{from_log:?}"));
+    db.put("b", "later").await.unwrap();
+    assert_eq!(
+        reads().idempotency_key("once").await.unwrap().revision,
+        from_log.revision
+    );
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_worker_that_is_refused_for_its_rate_leaves_no_lease() {
     let (db, acme) = open_with_tenant().await;
     db.tenants().update("acme").max_ops_per_sec(1).await.unwrap();

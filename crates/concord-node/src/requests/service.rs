@@ -13,6 +13,7 @@ mod observe;
 mod paths;
 mod policy;
 mod quota;
+mod read_txn;
 mod report;
 mod restore;
 mod settings;
@@ -49,6 +50,7 @@ use zeroize::Zeroizing;
 
 use self::login::Passwords;
 use self::observe::{Kind, ObservedRead};
+use self::read_txn::Gets;
 use crate::backups::location::BackupPlace;
 use crate::configuration::settings::{AuthMode, CompressionConfig};
 use crate::error::{Error, ErrorKind};
@@ -420,7 +422,8 @@ impl Service {
         reason
     }
 
-    /// Authorizes a request, applies it once and reports the outcome. All writes of callers use this function.
+    /// Authorizes a request, applies it once and reports the outcome. All writes of callers use this function, and
+    /// so do transactions that only read.
     ///
     /// # Errors
     ///
@@ -437,6 +440,10 @@ impl Service {
         let outcome = {
             // Boxed, because each future on its way would have room for a copy.
             let mut request = Box::new(request.into());
+            if let Some(gets) = Gets::of(&request) {
+                // Boxed, because its future would enlarge every write.
+                return Box::pin(self.read_txn(caller, request, gets, timeout)).await;
+            }
             self.choose_lease_id(&mut request);
             observed = self.observe_write(caller, &request)?;
             let writing = pin!(self.write(caller, request, packing, observed.began + timeout));

@@ -104,6 +104,7 @@ async fn every_read_leaves_a_line_where_reads_are_logged() {
     root.get_many(["a", "b"]).await.unwrap();
     root.scan().await.unwrap();
     root.scan().count().await.unwrap();
+    root.txn().then(concord_kv::txn::prefix("a").get()).await.unwrap();
     root.query().prefix("a").pairs().await.unwrap();
     root.query().prefix("a").explain().await.unwrap();
     root.leases().await.unwrap();
@@ -134,6 +135,7 @@ async fn every_read_leaves_a_line_where_reads_are_logged() {
             "get",
             "history",
             "get",
+            "scan",
             "scan",
             "scan",
             "query",
