@@ -123,6 +123,22 @@ def test_a_mirror_keeps_its_snapshot_in_an_outage_and_continues_after_compaction
         assert following(mirror) == {"a": 3}
 
 
+def test_a_mirror_repeats_only_the_request_that_the_rate_has_refused(relay, relayed, remote):
+    paths = []
+
+    def refuse_every_other(path, _body):
+        paths.append(path)
+        return rejection(429, "rate_limited", retry_after_ms=1, retryable=True) if len(paths) % 2 else None
+
+    relay.intercept = refuse_every_other
+    with relayed.mirror("app/") as mirror:
+        assert next(mirror) == {}
+        for number in range(3):
+            remote.put("app/a", number)
+            assert following(mirror) == {"a": number}
+    assert sum("/kv?" in path for path in paths) == 2
+
+
 def test_a_mirror_follows_restores_and_another_store(remote, node, tmp_path):
     concord = ["concord", "--endpoints", node.url, "backup"]
     remote.put("app/a", 1)

@@ -160,6 +160,9 @@ pub(crate) const MIRROR_PROGRESS_INTERVAL: Duration = Duration::from_millis(500)
 /// How often a mirror compares its revision with that of the leader, and the timeout of that read.
 pub(crate) const MIRROR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The most that a mirror adds to that interval while the rate of its tenant refuses its checks.
+pub(crate) const MIRROR_CHECK_JITTER_MAX: Duration = Duration::from_secs(16);
+
 /// A mirror is stale if the last revision of the leader that it has reached is older than this.
 pub(crate) const MIRROR_PROOF_AGE_MAX: Duration = Duration::from_secs(5);
 

@@ -9,6 +9,7 @@
 //! Not here: the attempts within one request (`concord-remote`).
 
 mod abandoned;
+mod backoff;
 #[cfg(feature = "embedded")]
 mod feeds;
 mod lease_keeper;
@@ -23,6 +24,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+pub(crate) use self::backoff::Backoff;
 #[cfg(feature = "embedded")]
 pub(crate) use self::feeds::FeedReader;
 pub(crate) use self::lease_keeper::{LeaseKeeper, LeaseTrust};

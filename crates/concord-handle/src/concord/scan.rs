@@ -202,7 +202,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Returns the same scan, continued after `cursor`, which contains the revision.
-    fn behind(mut self, cursor: Cursor) -> Self {
+    pub(crate) fn behind(mut self, cursor: Cursor) -> Self {
         self.request.revision = None;
         self.cursor(cursor)
     }

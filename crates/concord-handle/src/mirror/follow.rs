@@ -14,18 +14,18 @@ use concord_core::key::Key;
 use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
 use concord_core::value::Value;
-use futures::stream::{self, StreamExt as _};
+use futures::stream::{self, Stream, StreamExt as _};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::map::Map;
 use super::{Item, Mirror, OpenMirror, Proof, Snapshot, State, Status, is_too_large};
-use crate::concord::background::is_history_lost;
+use crate::concord::background::{Backoff, is_history_lost};
 use crate::concord::carried;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{
-    MIRROR_CHECK_INTERVAL, MIRROR_PROGRESS_INTERVAL, MIRROR_RECORD_BYTES, MIRROR_RETRY_PAUSE,
-    MIRROR_TOO_LARGE_PAUSES,
+    MIRROR_CHECK_INTERVAL, MIRROR_CHECK_JITTER_MAX, MIRROR_PROGRESS_INTERVAL, MIRROR_RECORD_BYTES,
+    MIRROR_RETRY_PAUSE, MIRROR_TOO_LARGE_PAUSES,
 };
 use crate::table::Row;
 use crate::watch::{WatchBatch, Watcher};
@@ -96,6 +96,7 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
         loop {
             let Err(mut error) = self.follow(publisher, draft, watcher).await;
             let mut pause = MIRROR_RETRY_PAUSE;
+            let mut backoff = Backoff::new();
             let proof;
             ((draft, watcher), proof) = loop {
                 if self.concord.is_passing(&error) || is_too_large(&error) {
@@ -103,11 +104,12 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
                 } else if !is_history_lost(&error) {
                     return error;
                 }
+                let for_rate = backoff.pause(&self.concord, &error);
                 // An outage does not make the values of a mirror above its limit readable again.
                 if publisher.state.load().check().is_ok() {
                     publisher.set_status(Status::Stale(error));
                 }
-                tokio::time::sleep(pause).await;
+                tokio::time::sleep(pause + for_rate).await;
                 pause = MIRROR_CHECK_INTERVAL.min(pause * 2);
                 let changes = publisher.state.load().snapshot.changes;
                 let proof = Proof::now();
@@ -123,7 +125,7 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
         }
     }
 
-    /// Reads the state, and opens a watch directly behind it.
+    /// Reads the state, and opens a watch directly behind it. The rate of a tenant repeats only the request that it refuses.
     async fn load(&self, changes: u64, consistency: ReadConsistency) -> Result<(Draft<T>, Watcher), Error> {
         let snapshot = Snapshot {
             prefix: self.prefix.as_str().into(),
@@ -137,8 +139,9 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
         };
         let cluster_changes = self.concord.cluster_changes();
         let scan = self.concord.scan().prefix(&self.prefix).consistency(consistency);
-        let mut pages = pin!(scan.pages());
-        while let Some(page) = pages.next().await {
+        let mut next = Some(scan);
+        while let Some(scan) = next {
+            let page = self.concord.read_within_rate(|| scan.clone()).await;
             // Checked first, because another cluster rejects the cursor as invalid.
             self.concord.check_cluster(cluster_changes)?;
             let page = page?;
@@ -147,11 +150,13 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
                 self.set(&mut draft, &record.key, Some(record));
             }
             self.check_size(&draft)?;
+            next = page.cursor.map(|cursor| scan.behind(cursor));
         }
         // Without `whole`, a key that the caller may no longer read would keep its old value.
         let watch = self.concord.watch().prefix(&self.prefix).whole();
         let watch = watch.from_revision(draft.snapshot.revision.next());
-        let watcher = watch.progress(MIRROR_PROGRESS_INTERVAL).await?;
+        let watch = watch.progress(MIRROR_PROGRESS_INTERVAL);
+        let watcher = self.concord.read_within_rate(|| watch.clone()).await?;
         self.concord.check_cluster(cluster_changes)?;
         Ok((draft, watcher))
     }
@@ -163,9 +168,7 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
         mut draft: Draft<T>,
         mut watcher: Watcher,
     ) -> Result<std::convert::Infallible, Error> {
-        let first_pause = publisher.time_to_next_check();
-        let pauses = stream::iter([first_pause]).chain(stream::repeat(MIRROR_CHECK_INTERVAL));
-        let mut checks = pin!(pauses.then(|pause| self.ask_leader(pause)));
+        let mut checks = pin!(self.checks(publisher.time_to_next_check()));
         // The answer to the last check, until the mirror has reached it.
         let mut target: Option<Target> = None;
         // The position of the watch at that check.
@@ -209,6 +212,20 @@ impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
                 publisher.confirm(reached.proof);
             }
         }
+    }
+
+    /// Asks the leader at intervals. They grow while the rate refuses that, so that the tenant's other requests pass.
+    fn checks(&self, first_pause: Duration) -> impl Stream<Item = Result<Target, Error>> {
+        const FIRST: Backoff = Backoff::between(MIRROR_CHECK_INTERVAL, MIRROR_CHECK_JITTER_MAX);
+        stream::unfold((first_pause, FIRST), move |(pause, mut backoff)| async move {
+            let check = self.ask_leader(pause).await;
+            let mut pause = MIRROR_CHECK_INTERVAL;
+            match &check {
+                Ok(_) => backoff = FIRST,
+                Err(error) => pause += backoff.pause(&self.concord, error),
+            }
+            Some((check, (pause, backoff)))
+        })
     }
 
     /// Returns the revision of the leader, after a pause.

@@ -192,6 +192,23 @@ async fn a_mirror_fails_above_its_limit_and_ends_with_its_token_and_when_dropped
 }
 
 #[tokio::test]
+async fn mirrors_that_start_together_wait_for_the_rate_of_their_tenant() {
+    let db = open().await;
+    db.tenants().create("acme").max_ops_per_sec(10).await.unwrap();
+    let token = db.create_token().role("tenant_acme").await.unwrap();
+    let tenant = db.as_principal(token.secret.expose());
+    db.put("acme:a", 1).await.unwrap();
+    let opening = (0..10).map(|_| tenant.mirror::<u32>("acme:").into_future());
+    let mirrors = futures::future::try_join_all(opening).await.unwrap();
+    let written = db.put("acme:a", 2).await.unwrap();
+    for mirror in mirrors {
+        mirror.reached(written.revision).await.unwrap();
+        assert_eq!(mirror.snapshot().get("a").unwrap(), Some(&2));
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_mirror_is_stale_while_its_node_is_cut_off() {
     let patient = |config: Config| config.request_timeout(Duration::from_secs(60));
     let cluster = Cluster::start_with(3, patient).await.unwrap();

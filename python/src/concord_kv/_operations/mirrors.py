@@ -195,6 +195,8 @@ class Follower:
     def _call(self, request: Request, scope: Scope | None = None, driver: Driver | None = None) -> Call:
         # The last token can stay valid without its rights, while the file has one that works.
         request.reloads_token_if_forbidden = True
+        # A read of the prefix takes several requests. If a refusal repeated all of them, a fleet would use up its rate.
+        request.outlasts_throttling = True
         return self._client.call(request, scope, driver)
 
     def _usable_state(self) -> _State:
@@ -254,8 +256,9 @@ class Follower:
                     outage.end()
                 refusal_pause = _REFUSAL_PAUSE_SECONDS_MIN
             except Error as error:
-                # It reads all again after any failure. Another store may answer then, and have this position too.
-                reader = None
+                # After any other failure, another store may answer and have this position too. So it reads all again.
+                if error.code != "rate_limited":
+                    reader = None
                 if error.code == "closed":
                     return
                 if error.code not in _REFUSED:

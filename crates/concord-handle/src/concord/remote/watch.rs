@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Remote, decode};
+use crate::concord::background::Backoff;
 use crate::concord::call::WATCH;
 use crate::concord::watcher::{Source, WatchRequest};
 use crate::concord::{Backend, Concord};
@@ -108,6 +109,7 @@ impl Following {
         let mut silence = REMOTE_WATCH_SILENCE_MAX;
         // Another server has the same changes, so the first retry does not wait.
         let mut pause = Duration::ZERO;
+        let mut backoff = Backoff::new();
         loop {
             let began = Instant::now();
             let failure = match &mut self.answers {
@@ -135,6 +137,7 @@ impl Following {
             if self.answers.take().is_some() && began.elapsed() >= silence {
                 silence = (silence * 2).min(REQUEST_TIMEOUT_MAX);
             }
+            pause += backoff.pause(&self.concord, &failure);
             self.concord.retry_after("a watch", failure, pause).await?;
             pause = REMOTE_WATCH_PAUSE;
         }
