@@ -50,7 +50,7 @@ def folder(chance, has_null, size):
 
 
 def is_folder(item):
-    return isinstance(item, dict) and all(name and "/" not in name for name in item)
+    return isinstance(item, dict) and item and all(name and "/" not in name for name in item)
 
 
 def keys_of(tree, prefix=""):
@@ -84,9 +84,7 @@ def imported(node, remote, file, *options):
 @pytest.mark.parametrize("ending", READERS)
 def test_nested_formats_keep_names_values_and_types(node, remote, tmp_path, ending):
     tree = folder(random.Random(ending), has_null=ending != "toml", size=SETTINGS)
-    # Only the import of TOML splits an object with such names.
-    if ending != "toml":
-        tree["web"] = {"port": 80, "routes": {"/": "no", "k.io/class": {"a": 1}}, "unnamed": {"": 1}}
+    tree["web"] = {"port": 80, "tls": {}, "routes": {"/": "no", "k.io/class": {"a": 1}}, "unnamed": {"": 1}}
     file = tmp_path / f"settings.{ending}"
     mirror(node, keys_of(tree), file)
     assert typed(READERS[ending](file.read_bytes().decode())) == typed(tree)
@@ -115,7 +113,8 @@ def test_readers_of_an_env_file_differ_only_as_the_manual_says(node, remote, tmp
     settings = {}
     variables = {}
     for number in range(2 * SETTINGS):
-        name = f"v{number}/{text(chance)}"
+        # An empty key that ends with `/` would be a folder.
+        name = f"v{number}/{text(chance)}a"
         variable = "".join(letter.upper() if letter.isascii() and letter.isalnum() else "_" for letter in name)
         settings[name] = variables[variable] = text(chance)
     file = tmp_path / "settings.env"

@@ -77,7 +77,7 @@ pub(crate) use self::output_format::asks_for_json;
 pub(crate) use self::params::ParamArgs;
 pub(crate) use self::query::QueryArgs;
 pub(crate) use self::queue::{AddJobArgs, DeadJobsArgs, QueueCommand};
-pub(crate) use self::settings::{MirrorArgs, RunArgs};
+pub(crate) use self::settings::{MirrorArgs, Prefix, RunArgs};
 pub(crate) use self::start::{ConfigArgs, ConfigCommand, StartArgs};
 pub(crate) use self::subscription::{ConsumeArgs, SubscriptionCommand};
 pub(crate) use self::suggest::{suggest_command, suggest_separator};
@@ -194,7 +194,7 @@ pub(crate) enum Command {
     Watch(Box<WatchArgs>),
     /// Start a program with the keys under some prefixes as environment variables.
     Run(Box<RunArgs>),
-    /// Keep the keys under some prefixes in a JSON, TOML, YAML or .env file, and run a command after each change.
+    /// Keep one value in a file, or the keys under some prefixes as JSON, TOML, YAML or .env. Run a command after each change.
     Mirror(Box<MirrorArgs>),
     /// Manage leases. When a lease expires, its keys are deleted.
     #[command(subcommand)]

@@ -2,6 +2,7 @@
 
 pub(crate) mod progress;
 pub(crate) mod records;
+mod sorted;
 
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 use std::sync::OnceLock;
@@ -12,7 +13,9 @@ use concord_remote::api::write_json;
 use futures::{Stream, StreamExt as _};
 use serde::Serialize;
 use serde_json::Value;
+use serde_json::value::to_raw_value;
 
+use self::sorted::Sorted;
 use crate::args::Output;
 use crate::error::CliError;
 use crate::escape::{shown, shown_in_json, shown_in_lines};
@@ -54,6 +57,10 @@ impl Out {
 
     /// Prints a JSON value on one line.
     pub(crate) fn json(&mut self, value: &Value) -> Result<(), CliError> {
+        self.json_line(value)
+    }
+
+    fn json_line(&mut self, value: &impl Serialize) -> Result<(), CliError> {
         let mut line = Vec::new();
         write_json(&mut line, value).map_err(|error| CliError::request("corrupt", error.to_string()))?;
         line.push(b'\n');
@@ -62,8 +69,15 @@ impl Out {
 
     /// Prints an answer as JSON on one line, with its fields in alphabetical order.
     pub(crate) fn body(&mut self, body: &impl Serialize) -> Result<(), CliError> {
-        let value = serde_json::to_value(body);
-        self.json(&value.map_err(|error| CliError::request("corrupt", error.to_string()))?)
+        let text = to_raw_value(body).map_err(|error| CliError::request("corrupt", error.to_string()))?;
+        self.json_line(&Sorted(&text))
+    }
+
+    /// Prints indented JSON while it is made, because that text can be a hundred times as large as its document.
+    pub(crate) fn indented(&mut self, value: &impl Serialize) -> Result<(), CliError> {
+        let mut writer = Escaping(&mut self.writer);
+        serde_json::to_writer_pretty(&mut writer, value).map_err(|error| output_error(error.into()))?;
+        self.bytes(b"\n")
     }
 
     /// Prints an answer as JSON or as one line of text, by the output format.
@@ -130,6 +144,25 @@ impl Out {
     /// Writes the buffered output.
     pub fn flush(&mut self) -> Result<(), CliError> {
         self.writer.flush().map_err(output_error)
+    }
+}
+
+/// On a terminal, escapes the characters that would control it. Each write must have whole characters.
+struct Escaping<'a>(&'a mut BufWriter<Stdout>);
+
+impl Write for Escaping<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match is_watched() {
+            true => self
+                .0
+                .write_all(shown_in_lines(&String::from_utf8_lossy(bytes)).as_bytes())?,
+            false => self.0.write_all(bytes)?,
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }
 

@@ -12,6 +12,7 @@ OLD and NEW are each one of:
   export.jsonl, ./113, -                 a file that `import` reads, or standard input
 
 --format and the other options for files apply to each file, except to one named *.jsonl beside another file.
+With --format file, a side can be a folder, and the changed lines of each file are shown.
 
 Exit codes: 0 no difference, 1 differences, 2 or more an error.";
 

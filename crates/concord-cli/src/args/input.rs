@@ -11,7 +11,7 @@ pub(crate) enum InputFormat {
     Json,
     /// One JSON object. Each field is a key.
     Object,
-    /// Nested JSON objects. `host` in the object `db` is the key `db/host`.
+    /// Nested JSON objects, which may have comments. `host` in the object `db` is the key `db/host`.
     JsonNested,
     /// A table whose first line names the columns `key` and `value`.
     Csv,
@@ -33,6 +33,8 @@ pub(crate) enum InputFormat {
     Yaml,
     /// A .properties file of Java. `db.host` is the key `db/host`.
     Properties,
+    /// Whole files, byte for byte. The key is the name of the file, or its path within a folder.
+    File,
 }
 
 /// How a file is read.

@@ -27,6 +27,8 @@ const FORMS: &[&str] = &[
     "concord diff 113 prod@now --prefix a/ --to-prefix b/ --keys-only",
     "concord import f --prefix a/ --to-prefix b/ --if-absent --prune --dry-run",
     "concord run --prefix a/ --prefix b/ --cache c -- web --port 80",
+    "concord mirror a.cfg --key lb/a.cfg --validate=check --validate-timeout 5s",
+    "concord run --optional-prefix a/ -- web",
     "concord mirror web.json --prefix a/ --prefix b/ --once -- systemctl reload web",
     "concord members",
     "concord token create --name n --role a --role b --permissions read,write --ttl 30d",

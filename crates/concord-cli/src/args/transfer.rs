@@ -12,8 +12,9 @@ use super::{ClientArgs, InputArgs};
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
     /// A file with lines such as {"key":"a","value":1,"ttl":"30s"}, or `-` for standard input. Arrays, indented
-    /// records, and the JSON of `scan`, `etcdctl get` and `consul kv export` work too.
-    #[arg(value_hint = ValueHint::FilePath, required_unless_present = "etcd_snapshot")]
+    /// records, and the JSON of `scan`, `etcdctl get` and `consul kv export` work too. With --format file, any file
+    /// or folder.
+    #[arg(value_hint = ValueHint::AnyPath, required_unless_present = "etcd_snapshot")]
     pub(crate) file: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) read: InputArgs,

@@ -12,7 +12,7 @@ pub(crate) mod lines;
 pub(crate) mod prefix;
 pub(crate) mod query;
 pub(crate) mod rate;
-pub(crate) mod rights;
+mod rights;
 pub(crate) mod subscription;
 pub(crate) mod transfer;
 pub(crate) mod undo;

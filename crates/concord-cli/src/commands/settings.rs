@@ -3,15 +3,17 @@
 //! Both read all prefixes at one revision (`source`), and refuse what is obviously wrong. No message contains a value.
 
 mod cache;
+mod cost;
 mod file;
+mod follow;
 mod format;
 mod mirror;
 mod reload;
 mod run;
 mod setting;
-mod shape;
 mod source;
 mod tree;
+mod validate;
 mod variables;
 mod yaml;
 

@@ -1,16 +1,14 @@
 //! Reads the configuration file of etcd, which is YAML or JSON.
 //!
-//! `saphyr-parser` reads the syntax. This module adds the meaning that etcd gives a file: keys ignore case, the last of
+//! `granit-parser` reads the syntax. This module adds the meaning that etcd gives a file: keys ignore case, the last of
 //! two equal keys applies, `<<` merges mappings, and only the first document counts.
 
 use std::collections::BTreeMap;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
+use granit_parser::{Event, Parser, ScalarStyle, StrInput};
 
 /// The deepest nesting of lists and mappings.
 const DEPTH_MAX: usize = 16;
-/// The most lines within brackets that lack their indentation.
-const REPAIRS_MAX: usize = 128;
 /// The bytes that all aliases of a file may add to it.
 const ALIAS_BYTES_MAX: usize = 1 << 20;
 
@@ -59,25 +57,6 @@ fn flag_of(section: &str, key: &str) -> String {
 
 /// Returns the entries of a file, in their order.
 pub(super) fn parse(text: &str) -> Result<Vec<Entry>, Wrong> {
-    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    // Unlike YAML 1.2, etcd allows any indentation within brackets. There, more of it changes no meaning.
-    for _ in 0..REPAIRS_MAX {
-        match parse_strictly(&lines.join("\n")) {
-            Err((line, reason))
-                if reason.ends_with("invalid indentation") || reason.ends_with("in flow construct") =>
-            {
-                let Some(line) = lines.get_mut(line.saturating_sub(1)) else {
-                    break;
-                };
-                line.insert_str(0, "        ");
-            }
-            parsed => return parsed,
-        }
-    }
-    parse_strictly(text)
-}
-
-fn parse_strictly(text: &str) -> Result<Vec<Entry>, Wrong> {
     let mut reader = Reader {
         events: Parser::new_from_str(text),
         anchors: BTreeMap::new(),
@@ -180,34 +159,31 @@ impl Reader<'_> {
                 "the file is nested too deeply, or its aliases are too large".to_owned(),
             ));
         }
-        let (node, anchor) = match event {
-            Event::Nothing | Event::StreamStart | Event::DocumentStart(_) => return self.next(depth),
-            Event::StreamEnd | Event::DocumentEnd | Event::SequenceEnd | Event::MappingEnd => {
-                return Ok(None);
+        if matches!(event, Event::StreamStart { .. } | Event::DocumentStart { .. }) {
+            return self.next(depth);
+        }
+        let anchor = event.anchor_id().unwrap_or(0);
+        let node = if let Some(anchor) = event.alias_id() {
+            let node = self
+                .anchors
+                .get(&anchor)
+                .ok_or_else(|| (line, "this alias contains itself".to_owned()))?;
+            self.alias_bytes += node.bytes();
+            node.clone()
+        } else if let Some((text, style)) = event.scalar() {
+            let is_null =
+                matches!(style, ScalarStyle::Plain { .. }) && matches!(text, "~" | "null" | "Null" | "NULL");
+            Node::Scalar(if is_null { String::new() } else { text.to_owned() })
+        } else if matches!(event, Event::SequenceStart { .. }) {
+            let mut items = Vec::new();
+            while let Some((_, item)) = self.next(depth + 1)? {
+                items.push(item);
             }
-            Event::Alias(anchor) => {
-                let node = self
-                    .anchors
-                    .get(&anchor)
-                    .ok_or_else(|| (line, "this alias contains itself".to_owned()))?;
-                self.alias_bytes += node.bytes();
-                (node.clone(), 0)
-            }
-            Event::Scalar(text, style, anchor, _) => {
-                let is_null = style == ScalarStyle::Plain && matches!(&*text, "~" | "null" | "Null" | "NULL");
-                (
-                    Node::Scalar(if is_null { String::new() } else { text.into_owned() }),
-                    anchor,
-                )
-            }
-            Event::SequenceStart(anchor, _) => {
-                let mut items = Vec::new();
-                while let Some((_, item)) = self.next(depth + 1)? {
-                    items.push(item);
-                }
-                (Node::List(items), anchor)
-            }
-            Event::MappingStart(anchor, _) => (Node::Mapping(self.mapping(depth + 1)?), anchor),
+            Node::List(items)
+        } else if matches!(event, Event::MappingStart { .. }) {
+            Node::Mapping(self.mapping(depth + 1)?)
+        } else {
+            return Ok(None);
         };
         if anchor != 0 {
             self.anchors.insert(anchor, node.clone());

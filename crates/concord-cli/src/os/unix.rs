@@ -9,6 +9,7 @@ mod job;
 mod new_owner;
 mod pause;
 mod program;
+mod subprocess;
 
 use std::fs::File;
 use std::io;
@@ -32,10 +33,28 @@ pub(crate) use self::guard::run_if_guard;
 pub(crate) use self::job::Job;
 pub(crate) use self::new_owner::NewOwner;
 pub(crate) use self::program::check_executable;
+pub(crate) use self::subprocess::Subprocess;
 use super::{Outcome, Signal};
 
 /// Whether a server can survive [`Signal::Hangup`], and take it for a request to reload.
 pub(crate) const HANGUP_MAY_RELOAD: bool = true;
+
+/// Returns what a limit on all addresses leaves for data, because it also counts the code of the program.
+pub(crate) fn data_addresses_bytes() -> Option<u64> {
+    let limit = process::getrlimit(process::Resource::As).current?;
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let bytes_of = |field: &str| {
+        let kib: u64 = status
+            .split_once(field)?
+            .1
+            .split_whitespace()
+            .next()?
+            .parse()
+            .ok()?;
+        Some(kib << 10)
+    };
+    Some(limit.saturating_sub(bytes_of("VmSize:")?.saturating_sub(bytes_of("VmData:")?)))
+}
 
 /// Returns whether the process has a limit that counts addresses, and not only the memory in use.
 pub(crate) fn limits_addresses() -> bool {

@@ -1,6 +1,7 @@
 //! Open files, the console and its events on Windows.
 
 mod job;
+mod subprocess;
 
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
@@ -14,6 +15,7 @@ use tokio::signal::windows as events;
 use winapi_util::{HandleRef, console};
 
 pub(crate) use self::job::Job;
+pub(crate) use self::subprocess::Subprocess;
 use super::{Outcome, Signal};
 
 /// The console is closing, and Windows ends all of its processes.
@@ -244,4 +246,8 @@ pub(crate) fn host_name() -> String {
 /// Windows has no such limit.
 pub(crate) const fn limits_addresses() -> bool {
     false
+}
+
+pub(crate) const fn data_addresses_bytes() -> Option<u64> {
+    None
 }

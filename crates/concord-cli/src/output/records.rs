@@ -27,7 +27,12 @@ fn encoded(key: &[u8]) -> String {
 
 /// Formats a value for a table: text as it is, a document as JSON, and bytes in Base64.
 pub(crate) fn value_cell(value: &Value) -> String {
-    cell(&plain(serde_json::to_value(ValueBody::new(value)).ok().as_ref()))
+    let json = serde_json::to_string(&ValueBody::new(value)).unwrap_or_default();
+    // A tree of a large document could take more memory than there is.
+    if json.starts_with(['[', '{']) {
+        return cell(&json);
+    }
+    cell(&plain(serde_json::from_str(&json).ok().as_ref()))
 }
 
 /// Prints the pages of one list of records.

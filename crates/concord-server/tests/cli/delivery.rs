@@ -1,7 +1,9 @@
 //! `concord run` and `concord mirror`, which deliver settings to programs.
 
+mod files;
 mod formats;
 mod mirror;
+mod revisions;
 mod run;
 mod shapes;
 
@@ -144,7 +146,7 @@ impl Drop for Background {
 }
 
 #[tokio::test]
-async fn ten_thousand_settings_arrive_from_several_pages() {
+async fn ten_thousand_settings_arrive() {
     let setup = Setup::new().await;
     let mut lines = String::new();
     for number in 0..10_000 {
@@ -152,7 +154,7 @@ async fn ten_thousand_settings_arrive_from_several_pages() {
     }
     setup.write("in.env", &lines);
     setup.ok("import in.env --to-prefix app/ --timeout 60s");
-    setup.ok("put first/k0000 replaced");
+    setup.ok("put first/K0000 replaced");
     let prefixes = "--prefix first/ --prefix app/ --timeout 60s";
     assert_eq!(
         setup.ok(&format!("run {prefixes} -- echo $K0000 $K9999")),
@@ -206,32 +208,98 @@ async fn what_is_obviously_wrong_starts_nothing_and_writes_nothing() {
 }
 
 #[tokio::test]
-async fn reads_wait_for_the_rate_of_a_tenant_and_then_the_cache_serves() {
+async fn a_start_is_one_request_and_a_spent_rate_is_no_outage() {
     let setup = Setup::with_tokens().await;
     setup.ok("tenant create acme");
     setup.write("token", &setup.ok("token create --role tenant_acme"));
     let mut options = "--token-file token".to_owned();
     for number in 0..8 {
-        setup.ok(&format!("put acme:{number}/v{number} {number}"));
+        setup.ok(&format!("put acme:{number}/V{number} {number}"));
         options += &format!(" --prefix acme:{number}/");
     }
-    // One read of these prefixes needs more requests than that.
-    setup.ok("tenant update acme --max-ops-per-sec 20");
+    setup.ok("tenant update acme --max-ops-per-sec 1");
     let run = format!("run {options} --cache cache -- echo $V7");
-    assert_eq!(setup.ok(&run), "7\n");
-    let mirror = setup.start(&format!("mirror app.env {options}"));
-    setup.wait_for("app.env", "V7=7\n").await;
-    drop(mirror);
-
+    for _ in 0..2 {
+        assert_eq!(setup.ok(&run), "7\n");
+    }
     setup.ok("tenant update acme --max-ops-per-sec 3");
     assert_eq!(setup.ok("export --token-file token").lines().count(), 8);
 
-    setup.ok("tenant update acme --max-ops-per-sec 1");
-    let run = run.replace("--cache", "--timeout 300ms --cache");
-    let cached = setup.output(&run);
-    assert_eq!(stdout(&cached), "7\n", "{cached:?}");
-    assert!(stderr(&cached).contains("may be old"), "{cached:?}");
-    setup.fails(&run.replace("--cache cache ", ""), 9, "rate_limited");
+    setup.ok("tenant update acme --max-ops-per-sec 20");
+    let _mirror = setup.start(&format!("mirror app.env {options}"));
+    setup.ok("put acme:7/V7 followed");
+    setup.wait_for("app.env", "V7=followed\n").await;
+    setup.ok("put acme:0/V0 followed");
+    setup.wait_for("app.env", "V0=followed\n").await;
+
+    // A change needs no request, so it arrives although the rate admits none.
+    setup.ok("tenant update acme --max-ops-per-sec 0");
+    setup.ok("put acme:7/V7 last");
+    setup.wait_for("app.env", "V7=last\n").await;
+    setup.fails(&run, 9, "rate_limited");
+}
+
+#[tokio::test]
+async fn a_prefix_needs_a_setting_unless_it_is_optional() {
+    let setup = Setup::new().await;
+    setup.ok("put a/X a");
+    setup.ok("put b/X b");
+    // The folders of Consul.
+    for folder in ["a/", "a/db/", "folders/", "folders/db/"] {
+        setup.ok(&format!("put {folder} "));
+    }
+    for (prefixes, value) in [
+        ("--prefix a/ --optional-prefix b/ --optional-prefix none/", "b\n"),
+        ("--optional-prefix b/ --prefix a/", "a\n"),
+        ("--optional-prefix none/", "\n"),
+    ] {
+        assert_eq!(setup.ok(&format!("run {prefixes} -- echo $X${{DB_+set}}")), value);
+    }
+    for empty in ["none/", "folders/"] {
+        let prefixes = format!("--prefix a/ --prefix {empty}");
+        setup.fails(&format!("run {prefixes} --cache cache -- echo started"), 3, empty);
+        setup.fails(
+            &format!("mirror a.json {prefixes} --once"),
+            3,
+            "--optional-prefix",
+        );
+    }
+    assert!(!setup.path("cache").exists() && !setup.path("a.json").exists());
+    setup.fails("run -- echo started", 2, "--prefix");
+}
+
+#[tokio::test]
+async fn large_files_and_values_are_read_or_refused_with_little_memory() {
+    let setup = Setup::new().await;
+    let capped = |line: &str| {
+        let script = format!("ulimit -v 262144; exec \"$0\" {line} --timeout 60s > /dev/null");
+        let mut command = Command::new("sh");
+        command.args(["-c", &script]).arg(concord().get_program());
+        command.env("CONCORD_ENDPOINTS", setup.cluster.nodes[0].http.to_string());
+        command.current_dir(setup.folder.path()).output().unwrap()
+    };
+    let names: String = (0..230_000)
+        .map(|number| format!("\"{number:05x}\":1,"))
+        .collect();
+    for (name, text) in [
+        ("braces.yaml", format!("{{{names}}}")),
+        ("escapes.yaml", format!("a: \"{}\"", "\\0".repeat(4_000_000))),
+        ("controls.properties", format!("a={}", "\u{1}".repeat(8_000_000))),
+    ] {
+        setup.write(name, &text);
+        let output = capped(&format!("import {name} --dry-run"));
+        assert!(matches!(output.status.code(), Some(0 | 4)), "{name}: {output:?}");
+    }
+    setup.write("list", &format!("[{}0]", r#"{"a":1},"#.repeat(400_000)));
+    setup.ok("put app/list --json --file list --timeout 60s");
+    for (line, exit) in [
+        ("get app/list", 0),
+        ("mirror a.json --key app/list --once", 0),
+        ("mirror a.json --prefix app/ --once", 4),
+    ] {
+        let output = capped(line);
+        assert_eq!(output.status.code(), Some(exit), "{line}: {output:?}");
+    }
 }
 
 #[tokio::test]
@@ -241,7 +309,10 @@ async fn a_node_without_a_free_watch_still_tells_the_rights_of_a_token() {
     setup.ok("role create web read --at app/*");
     setup.write("token", &setup.ok("token create --role web"));
     let _watching = setup.start("mirror app.env --prefix app/");
+    // The watch opens after the first file.
     setup.wait_for("app.env", "A=1\n").await;
+    setup.ok("put app/a 2");
+    setup.wait_for("app.env", "A=2\n").await;
     setup.fails("watch app/", 7, "overloaded");
     assert!(setup.ok("export app/ --token-file token").contains("app/a"));
     setup.fails("export --token-file token", 6, "may not read every key");

@@ -30,6 +30,13 @@ use crate::session::Session;
 
 pub(super) const BULK: &str = "/api/v1/kv/bulk";
 
+/// The answer of `get` with several keys.
+#[derive(serde::Serialize)]
+struct Found<T> {
+    revision: u64,
+    results: T,
+}
+
 /// `concord get` with several keys. Prints the existing records, then reports absent keys as an error.
 pub(super) async fn get(Session { db, out, .. }: &mut Session, args: &GetArgs) -> Result<(), CliError> {
     if args.raw {
@@ -51,7 +58,8 @@ pub(super) async fn get(Session { db, out, .. }: &mut Session, args: &GetArgs) -
         let present = present.map(|record| (record.key.clone().unwrap_or_default(), Some(record)));
         let missing = absent.iter().map(|key| ((*key).into(), None));
         let results: BTreeMap<_, _> = present.chain(missing).collect();
-        out.json(&json!({ "revision": found.revision.get(), "results": results }))?;
+        let revision = found.revision.get();
+        out.body(&Found { revision, results })?;
     } else {
         Listing::default().print(out, &records)?;
     }

@@ -13,6 +13,7 @@ use std::cmp::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_core::value::ValueFormat;
 use concord_core::wire_structs;
 use concord_http::json::PutRecord;
 use concord_kv::lease::LeaseId;
@@ -58,8 +59,12 @@ impl Entry {
 
 /// Returns whether two values have the same content. JSON cannot tell all documents apart, and a document must be equal to its export.
 pub(super) fn is_same_value(one: &Value, other: &Value) -> bool {
-    let json = |value| serde_json::to_value(ValueBody::new(value)).ok();
-    one.format() == other.format() && (one == other || json(one).is_some_and(|own| Some(own) == json(other)))
+    if one == other {
+        return true;
+    }
+    let json = |value| serde_json::to_vec(&ValueBody::new(value)).ok();
+    let is_document = |value: &Value| value.format() == ValueFormat::Document;
+    is_document(one) && is_document(other) && json(one).is_some_and(|own| Some(own) == json(other))
 }
 
 impl From<PutRecord> for Entry {

@@ -2,7 +2,10 @@
 //!
 //! A cluster is read at one revision. Keys are escaped and values are JSON, so a record is always one line.
 //! A line has `-` for the old side or `+` for the new one, and then key, value and format, separated by tabs. `--keys-only`
-//! marks a changed key with `~`. `--output json` has `change`, `key`, `old` and `new`.
+//! marks a changed key with `~`. `--output json` has `change`, `key`, `old` and `new`. With `--format file`, `file`
+//! prints the changed lines instead.
+
+mod file;
 
 use std::future::ready;
 use std::path::{Path, PathBuf};
@@ -18,7 +21,7 @@ use super::lines::{Lines, Records, Selection};
 use super::prefix::check_no_pattern;
 use super::rate::Retry;
 use super::rights;
-use crate::args::{ClientArgs, DiffArgs, InputArgs, TlsArgs};
+use crate::args::{ClientArgs, DiffArgs, InputArgs, InputFormat, TlsArgs};
 use crate::commands::files::context;
 use crate::commands::options;
 use crate::error::CliError;
@@ -55,16 +58,17 @@ pub(crate) async fn diff(
     let of_new = Selection::new(Some(&of_old.to), None);
     let plain = InputArgs::default();
     // An export can be compared with a file that needs --format.
-    let input_of = |side: &Side<'_>, other: &Side<'_>| match (side, other) {
-        (Side::File(path), Side::File(_)) if path.extension().is_some_and(|end| end == "jsonl") => &plain,
-        _ => &args.read,
+    let input_of = |side: &Side<'_>, other: &Side<'_>| match other {
+        Side::File(_) if has_whole_files(args) && other.is_named_as_export() => &args.read,
+        Side::File(_) if side.is_named_as_export() => &plain,
+        Side::File(_) | Side::Cluster { .. } => &args.read,
     };
     let old_input = input_of(&old, &new);
     let new_input = input_of(&new, &old);
     let old = old.entries(&old_db, of_old, old_input, args).await?;
     let new = new.entries(&new_db, of_new, new_input, args).await?;
     let mut pairs = Pairs::new(old, new);
-    match print_all(&mut session.out, &mut pairs, args.keys_only).await {
+    match print_all(&mut session.out, &mut pairs, args).await {
         Ok(0) if pairs.has_keys() => Ok(()),
         Ok(0) => {
             check_no_pattern(args.prefix.as_deref().unwrap_or_default())?;
@@ -76,7 +80,15 @@ pub(crate) async fn diff(
     }
 }
 
+fn has_whole_files(args: &DiffArgs) -> bool {
+    args.read.format == Some(InputFormat::File)
+}
+
 impl<'a> Side<'a> {
+    fn is_named_as_export(&self) -> bool {
+        matches!(self, Self::File(path) if path.extension().is_some_and(|end| end == "jsonl"))
+    }
+
     fn parse(text: &'a str) -> Result<Self, CliError> {
         let is_url = |text: &str| text.starts_with("http://") || text.starts_with("https://");
         let (name, point) = match text.rsplit_once('@') {
@@ -180,7 +192,8 @@ fn entries_of_file(path: &Path, keys: Selection, input: &InputArgs) -> Result<En
 }
 
 /// Prints the differences, and returns their number.
-async fn print_all(out: &mut Out, pairs: &mut Pairs<'_>, keys_only: bool) -> Result<u64, CliError> {
+async fn print_all(out: &mut Out, pairs: &mut Pairs<'_>, args: &DiffArgs) -> Result<u64, CliError> {
+    let keys_only = args.keys_only;
     let (mut added, mut changed, mut removed) = (0_u64, 0_u64, 0_u64);
     while let Some(pair) = pairs.take().await? {
         let (count, change, mark, key, old, new) = match &pair {
@@ -200,6 +213,8 @@ async fn print_all(out: &mut Out, pairs: &mut Pairs<'_>, keys_only: bool) -> Res
             })?;
         } else if keys_only {
             out.line(format!("{mark} {}", shown(&bytes_text(key))))?;
+        } else if has_whole_files(args) {
+            file::print(out, old, new)?;
         } else {
             old.map(|old| out.line(line('-', old))).transpose()?;
             new.map(|new| out.line(line('+', new))).transpose()?;
@@ -215,13 +230,21 @@ async fn print_all(out: &mut Out, pairs: &mut Pairs<'_>, keys_only: bool) -> Res
 /// Returns the mark and the key, the value as JSON, and what else is compared. Tabs separate these three.
 fn line(mark: char, entry: &Entry) -> String {
     let value = serde_json::to_string(&ValueBody::new(&entry.value)).unwrap_or_default();
+    let key = shown(&bytes_text(&entry.key));
+    format!(
+        "{mark} {key}\t{}\t{}",
+        shown_in_json(&value),
+        format_and_lifetime(entry)
+    )
+}
+
+fn format_and_lifetime(entry: &Entry) -> String {
     let lifetime = match (entry.lease, entry.expires) {
         (Some(lease), _) => format!(", lease {lease}"),
         (None, true) => ", expires".to_owned(),
         (None, false) => String::new(),
     };
-    let (key, format) = (shown(&bytes_text(&entry.key)), entry.value.format().name());
-    format!("{mark} {key}\t{}\t{format}{lifetime}", shown_in_json(&value))
+    format!("{}{lifetime}", entry.value.format().name())
 }
 
 #[derive(Serialize)]

@@ -17,7 +17,7 @@ use concord_kv::write::{Conditional, Increment, Put, Write};
 use concord_kv::{Error, ErrorKind, Key, Revision, Value};
 use concord_query::duration;
 use concord_remote::api::{DeleteAnswer, IncrementAnswer, TouchAnswer, TtlBody};
-use concord_value::{document_from_json, document_to_json};
+use concord_value::{PackedJson, packed_from_json};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -72,10 +72,13 @@ pub(super) fn no_such_key(key: &str) -> CliError {
 }
 
 fn print_value(out: &mut Out, value: &Value, raw: bool) -> Result<(), CliError> {
-    let json = value.to_document().as_ref().map(document_to_json);
+    let json = (value.format() == ValueFormat::Document).then(|| PackedJson::new(value.bytes()));
     match (json, value.as_text()) {
-        (Some(json), _) if raw => out.bytes(json.as_bytes()),
-        (Some(json), _) => out.line(pretty(&json)),
+        (Some(json), _) if raw => {
+            let text = serde_json::to_vec(&json);
+            out.bytes(&text.map_err(|error| CliError::request("corrupt", error.to_string()))?)
+        }
+        (Some(json), _) => out.indented(&json),
         (None, Some(text)) if !raw => out.line(text),
         (None, _) if !raw && is_watched() => Err(CliError::Usage(format!(
             "the value has {} bytes and is not text: use --raw or --output json",
@@ -83,13 +86,6 @@ fn print_value(out: &mut Out, value: &Value, raw: bool) -> Result<(), CliError> 
         ))),
         (None, _) => out.bytes(value.bytes()),
     }
-}
-
-fn pretty(json: &str) -> String {
-    let value: Option<serde_json::Value> = serde_json::from_str(json).ok();
-    value
-        .and_then(|value| serde_json::to_string_pretty(&value).ok())
-        .unwrap_or_else(|| json.to_owned())
 }
 
 /// `concord put`
@@ -140,9 +136,9 @@ fn value_of(bytes: Bytes, format: FormatArgs) -> Result<Value, CliError> {
 fn document(text: &str) -> Result<Value, CliError> {
     serde_json::from_str::<IgnoredAny>(text)
         .map_err(|error| CliError::request("invalid_value", format!("the value is not JSON: {error}")))?;
-    let document =
-        document_from_json(text).map_err(|error| Error::new(ErrorKind::InvalidValue, error.to_string()))?;
-    Ok(Value::document(&document).map_err(Error::from)?)
+    let bytes =
+        packed_from_json(text).map_err(|error| Error::new(ErrorKind::InvalidValue, error.to_string()))?;
+    Ok(Value::new(ValueFormat::Document, bytes).map_err(Error::from)?)
 }
 
 fn input(args: &PutArgs) -> Result<Bytes, CliError> {
@@ -350,7 +346,7 @@ mod tests {
     fn documents_keep_their_digits() {
         let text = r#"{"n":18446744073709551615}"#;
         assert_eq!(
-            document_to_json(&document(text).unwrap().to_document().unwrap()),
+            concord_value::document_to_json(&document(text).unwrap().to_document().unwrap()),
             text
         );
         for text in ["{\"n\": }", "1} , \"ttl\": {"] {

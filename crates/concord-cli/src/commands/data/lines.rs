@@ -5,6 +5,7 @@ mod cost;
 mod csv;
 mod deadline;
 mod env;
+mod files;
 mod foreign;
 mod limits;
 mod nested;
@@ -30,8 +31,9 @@ use self::blank::Blank;
 use self::deadline::Deadline;
 use self::foreign::Other;
 pub(crate) use self::foreign::record_of;
+pub(crate) use self::limits::available_bytes;
 pub(crate) use self::selection::Selection;
-pub(crate) use self::settings::is_one_segment;
+pub(crate) use self::settings::{TreeKey, is_one_segment};
 pub(crate) use self::source::Records;
 use self::split::Found;
 use crate::error::CliError;
@@ -71,6 +73,8 @@ struct Place {
     column: usize,
     /// Whether it is part of an array, which may have all records in one line.
     is_item: bool,
+    /// Whether it is a whole file. `line` then counts the files.
+    is_file: bool,
 }
 
 impl Place {
@@ -79,6 +83,14 @@ impl Place {
             line,
             column: 1,
             is_item: false,
+            is_file: false,
+        }
+    }
+
+    const fn file(number: usize) -> Self {
+        Self {
+            is_file: true,
+            ..Self::line(number)
         }
     }
 
@@ -221,10 +233,20 @@ impl Lines {
 
     /// Adds the line number of a record to an error.
     pub(crate) fn about(&self, item: usize, error: Error) -> CliError {
-        match self.places.get(item) {
+        match self.name_of(item) {
             Some(place) => CliError::request(error.code(), format!("{place}: {error}")),
             None => error.into(),
         }
+    }
+
+    /// Returns where a record is in the input. A whole file has no line, so its key stands for it.
+    pub(crate) fn name_of(&self, item: usize) -> Option<String> {
+        let place = self.places.get(item)?;
+        if !place.is_file {
+            return Some(place.to_string());
+        }
+        let line: Line<'_> = serde_json::from_str(self.records.get(item)?).ok()?;
+        Some(format!("the key {}", line.key?))
     }
 
     /// Returns the number of records.
@@ -271,9 +293,7 @@ impl Lines {
     ) -> ClientError {
         let item = error.details().get("item").and_then(serde_json::Value::as_u64);
         let item = item.and_then(|item| usize::try_from(item).ok());
-        let line = item
-            .and_then(record_of)
-            .and_then(|record| self.places.get(record));
+        let line = item.and_then(record_of).and_then(|record| self.name_of(record));
         if let (ClientError::Refused { message, .. }, Some(place)) = (&mut error, line) {
             *message = format!("{place}: {message}");
         }

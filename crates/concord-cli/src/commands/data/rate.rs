@@ -16,24 +16,14 @@ use crate::commands::options::Given as _;
 const JITTER_MIN: Duration = Duration::from_millis(20);
 const JITTER_MAX: Duration = Duration::from_secs(1);
 
-/// How long refused requests are repeated.
+/// How long each refused request is repeated.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Retry {
-    /// Each request has this time.
-    For(Duration),
-    /// All requests share this deadline.
-    Until(Instant),
-}
+pub(crate) struct Retry(Duration);
 
 impl Retry {
     /// Gives each request the timeout of the handle.
     pub(crate) fn per_request(db: &Concord) -> Self {
-        Self::For(db.request_timeout())
-    }
-
-    /// Gives all requests together the timeout of the handle, from now on.
-    pub(crate) fn in_total(db: &Concord) -> Self {
-        Self::Until(Instant::now() + db.request_timeout())
+        Self(db.request_timeout())
     }
 
     /// Sends a request until the rate admits it. Returns the refusal if the next attempt would be too late.
@@ -41,10 +31,7 @@ impl Retry {
     where
         R: IntoFuture<Output = Result<T, Error>>,
     {
-        let deadline = match self {
-            Self::For(timeout) => Instant::now() + timeout,
-            Self::Until(deadline) => deadline,
-        };
+        let deadline = Instant::now() + self.0;
         let mut jitter = JITTER_MIN;
         loop {
             let refusal = match request().await {

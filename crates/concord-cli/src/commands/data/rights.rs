@@ -2,9 +2,8 @@
 //!
 //! The answer follows from the rights alone. It does not depend on whether a hidden key exists.
 
-use concord_kv::access::{Permission, Permissions, Whoami};
+use concord_kv::access::{Permission, Permissions};
 use concord_kv::{Concord, Error, ErrorKind};
-use futures::future::try_join_all;
 
 use super::rate::Retry;
 use crate::error::{CliError, fact};
@@ -23,10 +22,6 @@ impl Scope {
     async fn of(db: &Concord, given: &str) -> Result<Self, Error> {
         let retry = Retry::per_request(db);
         let caller = retry.send(|| db.whoami()).await?;
-        Self::of_caller(db, &caller, given, retry).await
-    }
-
-    async fn of_caller(db: &Concord, caller: &Whoami, given: &str, retry: Retry) -> Result<Self, Error> {
         if caller.everywhere.covers(Permissions::of(&[Permission::Read])) {
             return Ok(Self {
                 prefix: given.to_owned(),
@@ -76,19 +71,6 @@ pub(super) async fn readable(db: &Concord, given: &str, accepts_part: bool) -> R
         ),
     };
     Err(CliError::request("forbidden", message))
-}
-
-/// Fails unless the token may read all keys of all prefixes.
-pub(crate) async fn check_whole(db: &Concord, prefixes: &[String], retry: Retry) -> Result<(), CliError> {
-    let caller = retry.send(|| db.whoami()).await?;
-    let scopes = prefixes
-        .iter()
-        .map(|prefix| Scope::of_caller(db, &caller, prefix, retry));
-    if let Some(scope) = try_join_all(scopes).await?.iter().find(|scope| !scope.is_whole) {
-        let message = format!("{}: use a narrower prefix or another token", scope.gap());
-        return Err(CliError::request("forbidden", message));
-    }
-    Ok(())
 }
 
 /// Returns the prefix under which `--prune` deletes. It is that of an export, so that no key is deleted for being outside of it.

@@ -3,11 +3,13 @@
 //! An export reads one revision, page by page. An import writes batches. Each batch is written completely or
 //! not at all. If a batch fails, the earlier ones remain, so a file is checked before the first one.
 //! With `--prune` or `--confirm`, an import reads its whole input first, and is one revision if it fits: see `apply`.
+//! So is any import of settings or files: see `at_once`.
 //!
 //! The records of an import are items of the HTTP route for
 //! bulk writes, which reads and checks them.
 
 mod apply;
+mod at_once;
 mod checks;
 mod etcd;
 mod export;
@@ -133,13 +135,22 @@ async fn write_all(
     let (mut records, total) = Records::open(path, &args.read, args.from_line)?;
     let checked = leftovers::check(&session.db, &mut records, &selection, args).await;
     checked.map_err(|error| stopped(error, "wrote 0 records".to_owned()))?;
+    if records.is_whole() {
+        let checked = checks::check_all(session, &mut records, selection.clone(), args);
+        let checked = checked.map_err(|error| stopped(error, "wrote 0 records".to_owned()))?;
+        if let Some(done) = at_once::write(&session.db, &mut records, &selection, args).await? {
+            checks::note_left_out(session, &checked)?;
+            return Ok(done);
+        }
+        records.rewind();
+    }
     let mut batch = checks::lines(selection, args);
     let mut progress = Progress::new("importing", total);
     let (mut sender, mut done) = (Sender::new(), Done::default());
     loop {
         let reading = async {
             let is_end = !batch.read(&mut records)?;
-            if is_end {
+            if is_end && !records.is_whole() {
                 checks::check_whole(session, records.gap(), args)?;
             }
             Ok::<_, CliError>((is_end, checks::may_write(session, &mut batch, args).await?))

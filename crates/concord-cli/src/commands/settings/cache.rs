@@ -65,7 +65,7 @@ pub(super) fn store(
             ));
         }
     }
-    file::replace(path, &content, None)
+    file::Candidate::new(path, &content, None)?.install()
 }
 
 /// Returns the variables that were kept for the same prefixes in the same order, and for at least one of these sources.

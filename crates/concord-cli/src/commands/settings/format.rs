@@ -5,8 +5,9 @@ use std::path::Path;
 use concord_kv::Document;
 use concord_value::JsonDocument;
 
-use super::setting::{Setting, wrong_value};
-use super::{tree, variables, yaml};
+use super::setting::{self, Setting, wrong_value};
+use super::tree::Folder;
+use super::{variables, yaml};
 use crate::error::CliError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,21 +30,27 @@ impl Format {
             Some("env") => Ok(Self::Env),
             Some(_) if name.starts_with(".env.") => Ok(Self::Env),
             Some(_) | None => Err(CliError::Usage(format!(
-                "the name {} gives no format: end it with .json, .toml, .yaml, .yml or .env",
+                "the name {} gives no format: end it with .json, .toml, .yaml, .yml or .env, or write one value with --key",
                 path.display()
             ))),
         }
     }
 
     /// Returns the content of the file. A later layer wins.
-    pub(super) fn text(self, layers: Vec<Vec<Setting>>) -> Result<String, CliError> {
+    pub(super) fn text(self, settings: Vec<Setting>) -> Result<String, CliError> {
         match self {
-            Self::Json => json_text(&tree::nested(tree::merged(layers)?)?),
-            Self::Toml => toml_text(layers),
-            Self::Yaml => Ok(yaml::file_text(&tree::nested(tree::merged(layers)?)?)),
-            Self::Env => Ok(variables::file_text(&variables::of_layers(layers)?)),
+            Self::Json => json_text(&nested(settings)?.into_document()),
+            Self::Toml => toml_text(nested(settings)?),
+            Self::Yaml => Ok(yaml::file_text(&nested(settings)?.into_document())),
+            Self::Env => Ok(variables::file_text(&variables::of_settings(settings)?)),
         }
     }
+}
+
+fn nested(settings: Vec<Setting>) -> Result<Folder, CliError> {
+    let root = Folder::of(setting::without_replaced(settings))?;
+    root.check_dotted_names()?;
+    Ok(root)
 }
 
 fn json_text(root: &Document) -> Result<String, CliError> {
@@ -51,16 +58,15 @@ fn json_text(root: &Document) -> Result<String, CliError> {
     Ok(text + "\n")
 }
 
-fn toml_text(layers: Vec<Vec<Setting>>) -> Result<String, CliError> {
-    let settings = tree::merged(layers)?;
-    for setting in settings.values() {
-        if let Some(part) = unfit_for_toml(&setting.value) {
-            let reason = format!("has {part}, which TOML cannot hold: change it, or use JSON or YAML");
-            return Err(wrong_value(&setting.key, &reason));
-        }
-    }
-    let root = tree::nested(settings)?;
-    toml::to_string(&JsonDocument(&root)).map_err(|_| unwritable("TOML"))
+fn toml_text(root: Folder) -> Result<String, CliError> {
+    root.check_values(&|key, value| {
+        let Some(part) = unfit_for_toml(value) else {
+            return Ok(());
+        };
+        let reason = format!("has {part}, which TOML cannot hold: change it, or use JSON or YAML");
+        Err(wrong_value(key, &reason))
+    })?;
+    toml::to_string(&JsonDocument(&root.into_document())).map_err(|_| unwritable("TOML"))
 }
 
 /// Describes the first part of a value that TOML cannot hold.

@@ -1,27 +1,28 @@
 //! `concord mirror`: keeps a file current.
 //!
-//! The watches only say that something has changed, and each change reads all prefixes again. Separate watches arrive at
-//! different times, so their events alone would not give one revision. The watches open before the first read, so they
-//! miss no change after it.
+//! It reads all keys once, and then follows their changes (`follow`). Each new content becomes a candidate, which replaces the
+//! file if it passes the validation. Only then does the command run.
 
 use std::convert::Infallible;
 use std::future::pending;
 use std::path::Path;
 use std::time::Duration;
 
-use concord_kv::{Concord, Revision, Watcher};
-use futures::StreamExt as _;
-use futures::stream::SelectAll;
+use bytes::Bytes;
+use concord_core::value::ValueFormat;
+use concord_kv::Concord;
+use concord_value::PackedJson;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use super::follow::{Follower, Wake};
 use super::format::Format;
-use super::reload::Reload;
-use super::source::{self, Snapshot};
+use super::reload::{self, Reload};
+use super::source::{Snapshot, Source};
+use super::validate::Validation;
 use super::{file, setting};
 use crate::args::MirrorArgs;
-use crate::commands::data::rate::{Retry, random_part};
-use crate::commands::data::rights;
+use crate::commands::data::rate::random_part;
 use crate::error::{CliError, Exit};
 use crate::input;
 use crate::os::{Signal, Signals};
@@ -31,21 +32,30 @@ use crate::session::Session;
 /// The first pause after a failure. It doubles up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// An update is followed by a pause of its own length, up to this. So constant writes do not cause constant reads.
+/// An update is followed by a pause of its own length, up to this. So constant writes do not cause constant updates.
 const UPDATE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The time after which a lasting problem gets another note.
 const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// `concord mirror`
 pub(crate) async fn mirror(session: &Session, args: &MirrorArgs) -> Result<(), CliError> {
-    source::check_prefixes(&args.keys.prefixes)?;
+    let (source, content) = match &args.key {
+        Some(key) => (Source::of_key(key)?, Content::Value(key)),
+        None => (
+            Source::of_prefixes(&args.keys.prefixes)?,
+            Content::Settings(Format::of(&args.file)?),
+        ),
+    };
     let changed = Notify::new();
     let mut mirror = Mirror {
         args,
-        format: Format::of(&args.file)?,
+        source: &source,
+        content,
+        validation: Validation::of(args)?,
         changed: &changed,
-        has_delivered: false,
-        notes: Vec::new(),
+        delivered: None,
+        next_update: None,
+        validation_pause: reload::PAUSE_MIN,
         problem: None,
         retry_pause: RETRY_PAUSE_MIN,
     };
@@ -59,7 +69,7 @@ pub(crate) async fn mirror(session: &Session, args: &MirrorArgs) -> Result<(), C
     };
     let outcome = tokio::select! {
         biased;
-        // The file is written without an await, so a signal leaves no temporary file.
+        // Dropping the work removes a candidate, and kills its validation.
         signal = request_to_end(&mut signals) => match args.once {
             true => Err(CliError::Exited(signal.number().saturating_add(128))),
             false => Ok(()),
@@ -86,10 +96,12 @@ async fn once(
     db: &Concord,
     reload: Option<&mut Reload<'_>>,
 ) -> Result<(), CliError> {
-    let snapshot = source::read(db, &mirror.args.keys.prefixes, Retry::in_total(db)).await?;
-    let revision = snapshot.revision;
-    let text = mirror.text_of(snapshot)?;
-    mirror.write(&text, revision)?;
+    let snapshot = mirror.source.read(db).await?;
+    let content = mirror.content_of(&snapshot)?;
+    if let Written::Refused(failure) = mirror.write(&content, &snapshot).await? {
+        let message = format!("{} stays as it is: {failure}", mirror.args.file.display());
+        return Err(CliError::request("invalid_value", message));
+    }
     match reload {
         Some(reload) => reload.once().await,
         None => Ok(()),
@@ -120,15 +132,40 @@ async fn continually(
     }
 }
 
+/// What the file has.
+#[derive(Clone, Copy)]
+enum Content<'a> {
+    /// The value of this key.
+    Value(&'a str),
+    Settings(Format),
+}
+
+/// The outcome of an attempt to write the file.
+enum Written {
+    Current,
+    /// The validation has failed in this way.
+    Refused(String),
+}
+
+/// The cluster from which the file was last current. A directory that is only read may have no id.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Delivered {
+    cluster_id: Option<u128>,
+}
+
 struct Mirror<'a> {
     args: &'a MirrorArgs,
-    format: Format,
+    source: &'a Source,
+    content: Content<'a>,
+    validation: Option<Validation>,
     /// Asks for the command.
     changed: &'a Notify,
-    /// Whether the file has been current since the start.
-    has_delivered: bool,
-    /// The notes about the last snapshot.
-    notes: Vec<String>,
+    /// `None` until the file has been current.
+    delivered: Option<Delivered>,
+    /// When to repeat a validation that has failed.
+    next_update: Option<Instant>,
+    /// The pause after the next failed validation.
+    validation_pause: Duration,
     /// Why the file is not current, and the time of the note about that.
     problem: Option<(String, Instant)>,
     /// The pause before the next attempt.
@@ -136,13 +173,22 @@ struct Mirror<'a> {
 }
 
 impl Mirror<'_> {
-    /// Follows the prefixes through all failures. Returns only if the file cannot be written at the start.
+    /// Follows the keys through all failures. Returns only if the file cannot be written at the start.
     async fn keep_current(&mut self, mut db: Concord, token_file: Option<&Path>) -> CliError {
+        let mut position = None;
         loop {
             let began = Instant::now();
-            match self.follow(&db).await {
+            let outcome = self.follow(&db, &mut position).await;
+            // To read again after a refusal would spend more of the rate that the whole fleet is waiting for.
+            if !outcome
+                .as_ref()
+                .is_err_and(|error| error.code() == "rate_limited")
+            {
+                position = None;
+            }
+            match outcome {
                 Ok(()) => {}
-                Err(error @ CliError::Io { .. }) if !self.has_delivered => return error,
+                Err(error @ CliError::Io { .. }) if self.delivered.is_none() => return error,
                 Err(error) => {
                     self.report(&error);
                     if Exit::of(error.code()) == Exit::Denied {
@@ -161,61 +207,101 @@ impl Mirror<'_> {
     }
 
     /// Updates the file after each change, until a watch ends. If its cause lasts, the next call fails with it.
-    async fn follow(&mut self, db: &Concord) -> Result<(), CliError> {
-        let args = self.args;
-        let prefixes = &args.keys.prefixes;
-        let retry = Retry::per_request(db);
-        // The refusal of a watch would not name the prefix.
-        rights::check_whole(db, prefixes, retry).await?;
-        let mut watchers = SelectAll::new();
-        for prefix in prefixes {
-            watchers.push(retry.send(|| db.watch().prefix(prefix).whole()).await?);
-        }
-        loop {
-            let began = Instant::now();
-            let snapshot = source::read(db, prefixes, retry).await?;
-            let revision = snapshot.revision;
-            match self.text_of(snapshot) {
-                Ok(text) => self.write(&text, revision)?,
-                // Only a change in the store corrects this.
-                Err(error) => self.report(&error),
+    async fn follow(&mut self, db: &Concord, position: &mut Option<Follower>) -> Result<(), CliError> {
+        let follower = match position {
+            Some(follower) => follower,
+            None => {
+                let follower = Follower::new(db, self.source.read(db).await?);
+                // The program must not wait for the watches.
+                self.update(follower.snapshot()).await?;
+                position.insert(follower)
             }
+        };
+        if !follower.open(db, self.source).await? {
+            return Ok(());
+        }
+        let mut not_before = Instant::now();
+        loop {
             // The cluster works again, so earlier failures must not delay the next attempt.
             self.retry_pause = RETRY_PAUSE_MIN;
-            sleep(UPDATE_PAUSE_MAX.min(began.elapsed())).await;
-            if !changes_after(&mut watchers, revision).await {
+            match follower.wait(not_before, self.next_update).await {
+                Wake::Changed => self.validation_pause = reload::PAUSE_MIN,
+                Wake::Due => {}
+                Wake::Ended => return Ok(()),
+            }
+            let began = Instant::now();
+            self.update(follower.snapshot()).await?;
+            not_before = Instant::now() + UPDATE_PAUSE_MAX.min(began.elapsed());
+        }
+    }
+
+    /// Writes the file, or reports why the settings cannot be delivered. Fails if the file cannot be written.
+    async fn update(&mut self, snapshot: &Snapshot) -> Result<(), CliError> {
+        self.next_update = None;
+        let content = match self.content_of(snapshot) {
+            Ok(content) => content,
+            // Only a change in the store corrects this.
+            Err(error) => {
+                self.report(&error);
                 return Ok(());
             }
-        }
-    }
-
-    /// Returns the content of the file, and prints the notes that are new.
-    fn text_of(&mut self, snapshot: Snapshot) -> Result<String, CliError> {
-        let notes = snapshot.notes();
-        for text in notes.iter().filter(|text| !self.notes.contains(*text)) {
-            note(text);
-        }
-        self.notes = notes;
-        self.format.text(setting::of_layers(snapshot.layers)?)
-    }
-
-    fn write(&mut self, text: &str, revision: Revision) -> Result<(), CliError> {
-        let args = self.args;
-        let name = args.file.display();
-        let is_changed = file::update(&args.file, text.as_bytes())
-            .map_err(|error| CliError::io(format!("cannot replace {name}"), error))?;
-        let had_problem = self.problem.take().is_some();
-        if is_changed {
-            note(&format!("wrote revision {revision} to {name}"));
-        } else if had_problem {
-            note(&format!("{name} is current again"));
-        }
-        // An earlier process may have ended between its file and its command.
-        if is_changed || !self.has_delivered {
-            self.changed.notify_one();
-        }
-        self.has_delivered = true;
+        };
+        let Written::Refused(failure) = self.write(&content, snapshot).await? else {
+            return Ok(());
+        };
+        let pause = self.validation_pause;
+        note(&format!(
+            "{} stays as it is: {failure}; it runs again in {} s",
+            self.args.file.display(),
+            pause.as_secs()
+        ));
+        self.problem = Some((failure, Instant::now()));
+        self.next_update = Some(Instant::now() + pause);
+        self.validation_pause = reload::PAUSE_MAX.min(pause * 2);
         Ok(())
+    }
+
+    fn content_of(&self, snapshot: &Snapshot) -> Result<Bytes, CliError> {
+        let format = match self.content {
+            Content::Value(key) => return value_of(snapshot, key),
+            Content::Settings(format) => format,
+        };
+        // Once the file has come from this cluster, an empty prefix is no mistake: its last key was deleted.
+        if self.delivered != Some(Delivered::of(snapshot)) {
+            setting::check_required(&snapshot.layers)?;
+        }
+        Ok(format.text(setting::of_layers(&snapshot.layers)?)?.into())
+    }
+
+    async fn write(&mut self, content: &[u8], snapshot: &Snapshot) -> Result<Written, CliError> {
+        let path = &self.args.file;
+        let failed = |error| CliError::io(format!("cannot replace {}", path.display()), error);
+        let Some(mut candidate) = file::candidate(path, content).map_err(failed)? else {
+            if self.problem.is_some() {
+                note(&format!("{} is current again", path.display()));
+            }
+            // An earlier process may have ended between its file and its command.
+            if self.delivered.is_none() {
+                self.changed.notify_one();
+            }
+            return Ok(self.note_current(snapshot));
+        };
+        let revision = snapshot.revision;
+        if let Some(validation) = &self.validation
+            && let Err(failure) = validation.run(candidate.share()).await
+        {
+            return Ok(Written::Refused(format!("for revision {revision}, {failure}")));
+        }
+        candidate.install().map_err(failed)?;
+        note(&format!("wrote revision {revision} to {}", path.display()));
+        self.changed.notify_one();
+        Ok(self.note_current(snapshot))
+    }
+
+    fn note_current(&mut self, snapshot: &Snapshot) -> Written {
+        self.problem = None;
+        self.delivered = Some(Delivered::of(snapshot));
+        Written::Current
     }
 
     /// Prints a problem, unless the last note has said the same a short time ago.
@@ -241,14 +327,31 @@ impl Mirror<'_> {
     }
 }
 
-/// Waits for a change after a revision. Returns `false` if a watch has ended, as after a restore or a loss of rights.
-async fn changes_after(watchers: &mut SelectAll<Watcher>, revision: Revision) -> bool {
-    while let Some(Ok(batch)) = watchers.next().await {
-        if !batch.is_progress() && batch.revision > revision {
-            return true;
-        }
+impl Delivered {
+    const fn of(snapshot: &Snapshot) -> Self {
+        let cluster_id = snapshot.cluster_id;
+        Self { cluster_id }
     }
-    false
+}
+
+/// Returns the bytes of the only key, as `get --raw` prints them.
+fn value_of(snapshot: &Snapshot, key: &str) -> Result<Bytes, CliError> {
+    let Some(value) = snapshot
+        .layers
+        .iter()
+        .find_map(|layer| layer.records.values().next())
+    else {
+        let message =
+            format!("the key `{key}` does not exist: check the key and the cluster, or import the file");
+        return Err(CliError::request("not_found", message));
+    };
+    if value.format() != ValueFormat::Document {
+        return Ok(value.bytes().clone());
+    }
+    let json = serde_json::to_vec(&PackedJson::new(value.bytes()));
+    Ok(json
+        .map_err(|_| setting::wrong_value(key, "is a damaged document"))?
+        .into())
 }
 
 /// Reads the token file again. The client itself does so only for an invalid token, and not for a data directory.

@@ -15,9 +15,9 @@ use crate::os::check_executable;
 use crate::output::note;
 
 /// The shortest time from the end of a command to the next start. All changes within it share one command.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The pause after a failure doubles up to this.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// A command that takes longer gets a note.
 const NOTE_AFTER: Duration = Duration::from_secs(10);
 /// The time between two notes about one command.

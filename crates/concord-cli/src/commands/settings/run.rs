@@ -8,10 +8,9 @@ use std::process::Command;
 
 use concord_kv::interface::directory::Opener;
 
-use super::source::{self, Snapshot};
+use super::source::{Snapshot, Source};
 use super::{cache, setting, variables};
 use crate::args::{ClientArgs, RunArgs};
-use crate::commands::data::rate::Retry;
 use crate::error::{CliError, Exit};
 use crate::os;
 use crate::output::note;
@@ -25,20 +24,21 @@ type Environment = BTreeMap<String, String>;
 
 /// `concord run`. It has its own session, which ends before the program starts.
 pub(crate) async fn run(args: &RunArgs, client: &ClientArgs, opener: Opener) -> Result<(), CliError> {
-    source::check_prefixes(&args.keys.prefixes)?;
+    let source = Source::of_prefixes(&args.keys.prefixes)?;
     let session = Session::new(client, opener).await;
     let sources = sources_of(client, session.as_ref().ok());
-    let environment = match async { read(args, session?).await }.await {
-        Ok(snapshot) => of_snapshot(args, &sources, snapshot)?,
-        Err(error) if is_outage(&error) => of_cache(args, &sources, error)?,
+    let environment = match async { read(&source, session?).await }.await {
+        Ok(snapshot) => of_snapshot(args, &sources, &snapshot)?,
+        // A spent rate is no outage: the cluster has newer settings, and a later start gets them.
+        Err(error) if Exit::of(error.code()) == Exit::Unavailable => of_cache(args, &sources, error)?,
         Err(error) => return Err(error),
     };
     start(&args.command, &environment).await
 }
 
-/// A rate that has refused the reads until the timeout says as little about the settings as a cluster that is down.
-fn is_outage(error: &CliError) -> bool {
-    Exit::of(error.code()) == Exit::Unavailable || error.code() == "rate_limited"
+fn prefixes_of(args: &RunArgs) -> Vec<String> {
+    let prefixes = args.keys.prefixes.iter();
+    prefixes.map(|prefix| prefix.text.clone()).collect()
 }
 
 /// Returns the directory or the endpoints, in one spelling and without the password of a proxy.
@@ -52,8 +52,8 @@ fn sources_of(client: &ClientArgs, session: Option<&Session>) -> Vec<String> {
     endpoints
 }
 
-async fn read(args: &RunArgs, session: Session) -> Result<Snapshot, CliError> {
-    let snapshot = source::read(&session.db, &args.keys.prefixes, Retry::in_total(&session.db)).await;
+async fn read(source: &Source, session: Session) -> Result<Snapshot, CliError> {
+    let snapshot = source.read(&session.db).await;
     // The program may open the same directory.
     let closed = match session.directory {
         Some(directory) => directory.close().await,
@@ -64,10 +64,10 @@ async fn read(args: &RunArgs, session: Session) -> Result<Snapshot, CliError> {
 }
 
 /// Checks the settings, and keeps them in the cache.
-fn of_snapshot(args: &RunArgs, sources: &[String], snapshot: Snapshot) -> Result<Environment, CliError> {
-    snapshot.notes().iter().for_each(|text| note(text));
+fn of_snapshot(args: &RunArgs, sources: &[String], snapshot: &Snapshot) -> Result<Environment, CliError> {
+    setting::check_required(&snapshot.layers)?;
     let mut environment = Environment::new();
-    for (name, variable) in variables::of_layers(setting::of_layers(snapshot.layers)?)? {
+    for (name, variable) in variables::of_settings(setting::of_layers(&snapshot.layers)?)? {
         if name.len() + 1 + variable.value.len() > VARIABLE_BYTES_MAX {
             let message = format!(
                 "the key `{:.1024}` gives a variable of more than {VARIABLE_BYTES_MAX} bytes: deliver it in a file with \
@@ -76,10 +76,10 @@ fn of_snapshot(args: &RunArgs, sources: &[String], snapshot: Snapshot) -> Result
             );
             return Err(CliError::request("value_too_large", message));
         }
-        environment.insert(name, variable.value);
+        environment.insert(name, variable.value.as_ref().to_owned());
     }
     if let Some(path) = &args.cache
-        && let Err(error) = cache::store(path, sources, &args.keys.prefixes, &environment)
+        && let Err(error) = cache::store(path, sources, &prefixes_of(args), &environment)
     {
         note(&format!("cannot write the cache {}: {error}", path.display()));
     }
@@ -92,7 +92,7 @@ fn of_cache(args: &RunArgs, sources: &[String], outage: CliError) -> Result<Envi
         return Err(outage);
     };
     let name = path.display();
-    match cache::load(path, sources, &args.keys.prefixes) {
+    match cache::load(path, sources, &prefixes_of(args)) {
         Ok(environment) => {
             note(&format!(
                 "the settings cannot be read, so they come from the cache {name} and may be old: {outage}"

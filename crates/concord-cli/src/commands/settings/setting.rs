@@ -1,22 +1,35 @@
 //! Turns records into settings, and refuses those that no format can hold.
 
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
 use concord_kv::{Document, Key, Value};
 
+use super::cost;
 use super::source::Layer;
+use crate::commands::data::lines::is_one_segment;
 use crate::error::CliError;
 use crate::output::records::key_text;
 
 /// A key and its value. It has no `Debug`, because the value may be a secret.
 pub(super) struct Setting {
-    pub(super) key: String,
+    pub(super) origin: Origin,
     /// The key without its prefix. It is not empty.
     pub(super) name: String,
     /// Text is a string here.
     pub(super) value: Document,
 }
 
+/// Where a value comes from.
+#[derive(Clone)]
+pub(super) struct Origin {
+    pub(super) key: Rc<str>,
+    /// The position of its prefix on the command line.
+    pub(super) layer: usize,
+}
+
 impl Setting {
-    fn new(prefix: &str, key: &Key, value: &Value) -> Result<Self, CliError> {
+    fn new(layer: usize, prefix: &str, key: &Key, value: &Value) -> Result<Self, CliError> {
         let Ok(text) = str::from_utf8(key.as_bytes()) else {
             return Err(wrong_key(&key_text(key), "is not UTF-8: rename or delete it"));
         };
@@ -28,37 +41,93 @@ impl Setting {
         // Clients of etcd store text as bytes.
         let as_text = || Some(Document::String(str::from_utf8(value.bytes()).ok()?.to_owned()));
         let Some(value) = value.to_document().or_else(as_text) else {
-            return Err(wrong_value(
-                text,
-                "is not UTF-8: store it as text, such as Base64",
-            ));
+            let reason =
+                "is not UTF-8: store it as text, such as Base64, or deliver it with `concord mirror --key`";
+            return Err(wrong_value(text, reason));
         };
         Ok(Self {
-            key: text.to_owned(),
+            origin: Origin {
+                key: text.into(),
+                layer,
+            },
             name: name.to_owned(),
             value,
         })
     }
-}
 
-/// Returns the settings of each prefix. Fails if there are none at all.
-pub(super) fn of_layers(layers: Vec<Layer>) -> Result<Vec<Vec<Setting>>, CliError> {
-    if layers.iter().all(|layer| layer.records.is_empty()) {
-        let prefixes: Vec<&str> = layers.iter().map(|layer| layer.prefix.as_str()).collect();
-        let message = format!(
-            "no key has the prefix `{}`: check the prefix and the cluster, or import the settings",
-            prefixes.join("` or `")
-        );
-        return Err(CliError::request("not_found", message));
+    pub(super) fn is_empty_mapping(&self) -> bool {
+        matches!(&self.value, Document::Object(fields) if fields.is_empty())
     }
-    layers.into_iter().map(of_layer).collect()
+
+    /// Returns whether `import` has stored a mapping as one document, because one of its names is empty or has a `/`.
+    pub(super) fn is_unsplit_mapping(&self) -> bool {
+        matches!(&self.value, Document::Object(fields) if !fields.keys().all(|name| is_one_segment(name)))
+    }
+
+    /// Returns whether the value merges name by name, like a mapping that `import` has split. Any other object is one value.
+    pub(super) fn is_merged(&self) -> bool {
+        self.is_empty_mapping() || self.is_unsplit_mapping()
+    }
 }
 
-fn of_layer(Layer { prefix, records }: Layer) -> Result<Vec<Setting>, CliError> {
-    records
-        .into_iter()
-        .map(|record| Setting::new(&prefix, &record.key, &record.value))
+/// Returns the keys of a prefix that are settings. Consul stores a folder as an empty key that ends with `/`.
+fn records_of(layer: &Layer) -> impl Iterator<Item = (&Key, &Value)> {
+    let is_folder = |key: &Key, value: &Value| key.as_bytes().ends_with(b"/") && value.bytes().is_empty();
+    layer
+        .records
+        .iter()
+        .filter(move |(key, value)| !is_folder(key, value))
+}
+
+/// Fails if a required prefix has no setting. A program must not start with the defaults because of a mistyped prefix.
+pub(super) fn check_required(layers: &[Layer]) -> Result<(), CliError> {
+    for layer in layers {
+        if layer.prefix.is_required && records_of(layer).next().is_none() {
+            let message = format!(
+                "no key has the prefix `{}`: check the prefix and the cluster, import the settings, or name it with \
+                 --optional-prefix",
+                layer.prefix.text
+            );
+            return Err(CliError::request("not_found", message));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the settings of all prefixes, in the order of the prefixes and then of their keys.
+pub(super) fn of_layers(layers: &[Layer]) -> Result<Vec<Setting>, CliError> {
+    cost::check(layers)?;
+    let mut settings = Vec::new();
+    for (number, layer) in layers.iter().enumerate() {
+        for (key, value) in records_of(layer) {
+            settings.push(Setting::new(number, &layer.prefix.text, key, value)?);
+        }
+    }
+    Ok(settings)
+}
+
+/// Leaves out each value that a later prefix replaces with the same name. A mapping that merges is not replaced.
+pub(super) fn without_replaced(settings: Vec<Setting>) -> Vec<Setting> {
+    let last_layers: BTreeMap<&str, usize> = settings
+        .iter()
+        .map(|setting| (setting.name.as_str(), setting.origin.layer))
+        .collect();
+    let stays = |setting: &Setting| {
+        setting.is_merged() || last_layers.get(setting.name.as_str()) == Some(&setting.origin.layer)
+    };
+    let staying: Vec<bool> = settings.iter().map(stays).collect();
+    let marked = settings.into_iter().zip(staying);
+    marked
+        .filter_map(|(setting, stays)| stays.then_some(setting))
         .collect()
+}
+
+/// Returns the error for a key that has a value, and another key below it.
+pub(super) fn also_folder(key: &str, below: &str) -> CliError {
+    let reason = format!(
+        "has a value, and is also the folder of `{below:.1024}`: rename or delete one, or deliver a whole file with --key"
+    );
+    wrong_key(key, &reason)
 }
 
 pub(super) fn wrong_key(key: &str, reason: &str) -> CliError {
@@ -69,20 +138,23 @@ pub(super) fn wrong_value(key: &str, reason: &str) -> CliError {
     CliError::request("invalid_value", format!("the value of `{key:.1024}` {reason}"))
 }
 
-/// Returns a layer of settings for each JSON object. Their prefixes are `0/`, `1/` and so on.
+/// Returns the settings of a prefix for each JSON object. Their prefixes are `0/`, `1/` and so on.
 #[cfg(test)]
-pub(super) fn examples(objects: &[&str]) -> Vec<Vec<Setting>> {
+pub(super) fn examples(objects: &[&str]) -> Vec<Setting> {
     let mut layers = Vec::new();
     for (number, object) in objects.iter().enumerate() {
         let Ok(Document::Object(fields)) = concord_value::document_from_json(object) else {
             panic!("{object} is not an object");
         };
         let settings = fields.into_iter().map(|(name, value)| Setting {
-            key: format!("{number}/{name}"),
+            origin: Origin {
+                key: format!("{number}/{name}").into(),
+                layer: number,
+            },
             name,
             value,
         });
-        layers.push(settings.collect());
+        layers.extend(settings);
     }
     layers
 }
@@ -92,7 +164,7 @@ mod tests {
     use super::*;
 
     fn converted(key: &[u8], value: &Value) -> Result<(String, Document), String> {
-        let setting = Setting::new("app/", &Key::copy_of(key).unwrap(), value);
+        let setting = Setting::new(0, "app/", &Key::copy_of(key).unwrap(), value);
         setting
             .map(|setting| (setting.name, setting.value))
             .map_err(|error| error.to_string())

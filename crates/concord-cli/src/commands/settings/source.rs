@@ -1,114 +1,145 @@
-//! Reads the keys of several prefixes at one revision. `setting` checks and converts them.
+//! Reads the keys of several prefixes at one revision, with one transaction. `setting` checks and converts them.
+//!
+//! A node refuses that transaction unless the token may read every key of every prefix, so no hidden key looks absent.
 
-use std::pin::pin;
-use std::time::Duration;
+use std::collections::BTreeMap;
 
+use concord_core::key::KeyRange;
+use concord_core::txn::Keys;
 use concord_kv::limits::MIRROR_RECORD_BYTES;
-use concord_kv::{Concord, Record, Revision};
-use futures::TryStreamExt as _;
-use tokio::time::{Instant, sleep};
+use concord_kv::{Concord, Error, ErrorKind, Key, Revision, Value};
 
+use crate::args::Prefix;
 use crate::commands::data::prefix::check_closed;
 use crate::commands::data::rate::Retry;
-use crate::commands::data::rights;
 use crate::error::CliError;
 
 /// The most bytes of all keys and values, with [`MIRROR_RECORD_BYTES`] for each key.
-const SETTINGS_BYTES_MAX: usize = 16 << 20;
-/// The pause before a read starts again because its revision is gone.
-const RESTART_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const SETTINGS_BYTES_MAX: usize = 16 << 20;
 
-/// The keys of all prefixes at one revision.
+/// The keys that a command delivers.
+pub(super) enum Source {
+    /// In the order of the command line.
+    Prefixes(Vec<Prefix>),
+    Key(Key),
+}
+
+/// These keys at one revision.
 pub(super) struct Snapshot {
     pub(super) revision: Revision,
-    /// In the order of the command line.
+    pub(super) cluster_id: Option<u128>,
+    /// One for each prefix, or one for the key.
     pub(super) layers: Vec<Layer>,
 }
 
 /// The keys of one prefix.
 pub(super) struct Layer {
-    pub(super) prefix: String,
-    pub(super) records: Vec<Record>,
+    pub(super) prefix: Prefix,
+    pub(super) records: BTreeMap<Key, Value>,
 }
 
 impl Snapshot {
-    /// Returns a note for each prefix without keys, if another prefix has some.
-    pub(super) fn notes(&self) -> Vec<String> {
-        let empty = self.layers.iter().filter(|layer| layer.records.is_empty());
-        let notes: Vec<String> = empty
-            .map(|layer| format!("no key has the prefix `{}`", layer.prefix))
-            .collect();
-        if notes.len() == self.layers.len() {
-            return Vec::new();
-        }
-        notes
+    pub(super) fn is_too_large(&self) -> bool {
+        let records = self.layers.iter().flat_map(|layer| &layer.records);
+        records
+            .map(|(key, value)| bytes_of(key, Some(value)))
+            .sum::<usize>()
+            > SETTINGS_BYTES_MAX
     }
 }
 
-/// Rejects a prefix that would probably cover the settings of other programs.
-pub(super) fn check_prefixes(prefixes: &[String]) -> Result<(), CliError> {
-    for prefix in prefixes {
-        if prefix.is_empty() {
-            let message = "an empty --prefix would deliver every key: give the prefix of the settings";
-            return Err(CliError::Usage(message.to_owned()));
-        }
-        check_closed(prefix).map_err(CliError::Usage)?;
-    }
-    Ok(())
+/// Returns what a key counts against [`SETTINGS_BYTES_MAX`].
+pub(super) fn bytes_of(key: &Key, value: Option<&Value>) -> usize {
+    key.as_bytes().len() + value.map_or(0, |value| value.bytes().len()) + MIRROR_RECORD_BYTES
 }
 
-/// Reads the present state. Starts again after a compaction or a restore, or if another cluster has begun to answer.
-pub(super) async fn read(db: &Concord, prefixes: &[String], retry: Retry) -> Result<Snapshot, CliError> {
-    let began = Instant::now();
-    loop {
-        let cluster_changes = db.cluster_changes();
-        let outcome = read_once(db, prefixes, retry).await;
-        // This error comes first, because another cluster rejects a cursor as invalid.
-        let same_cluster = db.check_cluster(cluster_changes).map_err(CliError::from);
-        match same_cluster.and(outcome) {
-            Err(error) if is_history_lost(&error) && began.elapsed() < db.request_timeout() => {}
-            outcome => return outcome,
-        }
-        sleep(RESTART_PAUSE).await;
-    }
-}
-
-fn is_history_lost(error: &CliError) -> bool {
-    matches!(error.code(), "compacted" | "future_revision")
-}
-
-async fn read_once(db: &Concord, prefixes: &[String], retry: Retry) -> Result<Snapshot, CliError> {
-    rights::check_whole(db, prefixes, retry).await?;
-    let mut revision: Option<Revision> = None;
-    let mut size_bytes = 0;
-    let mut layers = Vec::new();
-    for prefix in prefixes {
-        let mut pages = pin!(retry.pages(db.scan().prefix(prefix), revision));
-        let mut records = Vec::new();
-        while let Some(page) = pages.try_next().await? {
-            revision = revision.or(Some(page.revision));
-            size_bytes += page.records.iter().map(bytes_of).sum::<usize>();
-            if size_bytes > SETTINGS_BYTES_MAX {
-                return Err(too_large(prefix));
+impl Source {
+    /// Rejects a prefix that would probably cover the settings of other programs.
+    pub(super) fn of_prefixes(prefixes: &[Prefix]) -> Result<Self, CliError> {
+        for prefix in prefixes {
+            if prefix.text.is_empty() {
+                let message = "an empty --prefix would deliver every key: give the prefix of the settings";
+                return Err(CliError::Usage(message.to_owned()));
             }
-            records.extend(page.records);
+            check_closed(&prefix.text).map_err(CliError::Usage)?;
         }
-        let prefix = prefix.clone();
-        layers.push(Layer { prefix, records });
+        Ok(Self::Prefixes(prefixes.to_vec()))
     }
-    // Each page is filtered by the rights of its moment, and the token may have lost some.
-    rights::check_whole(db, prefixes, retry).await?;
-    let revision = revision.unwrap_or(Revision::EMPTY);
-    Ok(Snapshot { revision, layers })
+
+    pub(super) fn of_key(key: &str) -> Result<Self, CliError> {
+        Ok(Self::Key(Key::copy_of(key.as_bytes()).map_err(Error::from)?))
+    }
+
+    /// Reads the present state. It waits for the rate of a tenant for up to the timeout.
+    pub(super) async fn read(&self, db: &Concord) -> Result<Snapshot, CliError> {
+        let read = Retry::per_request(db)
+            .send(|| db.read_together(self.keys()))
+            .await;
+        let answer = read.map_err(|error| self.explained(error))?;
+        let layer = |(step, prefix)| {
+            let records = answer.records(step).iter();
+            let records = records.map(|record| (record.key.clone(), record.value.clone()));
+            let records = records.collect();
+            Layer { prefix, records }
+        };
+        let snapshot = Snapshot {
+            revision: answer.revision,
+            cluster_id: db.known_cluster_id(),
+            layers: self.prefixes().into_iter().enumerate().map(layer).collect(),
+        };
+        if snapshot.is_too_large() {
+            return Err(too_large());
+        }
+        Ok(snapshot)
+    }
+
+    fn keys(&self) -> Vec<Keys> {
+        let range = |prefix: &Prefix| Keys::Range(KeyRange::prefix(prefix.text.clone()));
+        match self {
+            Self::Prefixes(prefixes) => prefixes.iter().map(range).collect(),
+            Self::Key(key) => vec![Keys::One(key.clone())],
+        }
+    }
+
+    fn prefixes(&self) -> Vec<Prefix> {
+        match self {
+            Self::Prefixes(prefixes) => prefixes.clone(),
+            Self::Key(_) => vec![Prefix {
+                text: String::new(),
+                is_required: true,
+            }],
+        }
+    }
+
+    /// Converts an error of a transaction into one about the settings.
+    fn explained(&self, error: Error) -> CliError {
+        let step = error
+            .number("success")
+            .and_then(|step| usize::try_from(step).ok());
+        if error.kind() == ErrorKind::BatchTooLarge && step.is_some() {
+            return too_large();
+        }
+        // A node of 0.12.0 sends the transaction through its log, and does not know that it writes nothing.
+        if error.kind() == ErrorKind::OutcomeUnknown {
+            return CliError::request("timeout", "the cluster has not finished the read of the settings");
+        }
+        if error.kind() == ErrorKind::Forbidden
+            && let Self::Prefixes(prefixes) = self
+            && let Some(prefix) = step.and_then(|step| prefixes.get(step))
+        {
+            let message = format!(
+                "the token may not read every key with the prefix `{}`: use a narrower prefix or another token",
+                prefix.text
+            );
+            return CliError::request("forbidden", message);
+        }
+        error.into()
+    }
 }
 
-fn bytes_of(record: &Record) -> usize {
-    record.key.as_bytes().len() + record.bytes().len() + MIRROR_RECORD_BYTES
-}
-
-fn too_large(prefix: &str) -> CliError {
+fn too_large() -> CliError {
     let message = format!(
-        "with the prefix `{prefix}`, the settings take more than {} MiB: use a narrower prefix",
+        "the settings take more than {} MiB: use narrower prefixes, or smaller values",
         SETTINGS_BYTES_MAX >> 20
     );
     CliError::request("value_too_large", message)
@@ -118,10 +149,27 @@ fn too_large(prefix: &str) -> CliError {
 mod tests {
     use super::*;
 
+    fn source(texts: [&str; 2]) -> Result<Source, CliError> {
+        Source::of_prefixes(&texts.map(|text| Prefix {
+            text: text.to_owned(),
+            is_required: true,
+        }))
+    }
+
     #[test]
     fn a_prefix_ends_with_a_separator() {
-        let check = |prefix: &str| check_prefixes(&["a/".to_owned(), prefix.to_owned()]).is_ok();
+        let check = |prefix: &str| source(["a/", prefix]).is_ok();
         assert_eq!(["web/", "APP_", "acme:"].map(check), [true; 3]);
         assert_eq!(["", "web", "v2", "café"].map(check), [false; 4]);
+    }
+
+    #[test]
+    fn an_unknown_outcome_of_the_read_is_an_outage() {
+        let unknown = Error::new(ErrorKind::OutcomeUnknown, "the write may have been applied");
+        let error = source(["a/", "b/"]).unwrap().explained(unknown);
+        assert_eq!(
+            crate::error::Exit::of(error.code()),
+            crate::error::Exit::Unavailable
+        );
     }
 }

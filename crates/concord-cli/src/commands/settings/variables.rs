@@ -1,37 +1,80 @@
 //! Settings as environment variables, and those as a .env file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use concord_input::value::hidden_in;
 use concord_kv::Document;
 use concord_value::document_to_json;
 
-use super::setting::{Setting, wrong_key, wrong_value};
-use super::shape::{self, FolderValue};
+use super::setting::{self, Origin, Setting, also_folder, wrong_key, wrong_value};
+use super::tree::{Folder, Node};
 use crate::commands::data::lines::is_one_segment;
 use crate::error::CliError;
 use crate::os::RESERVED_VARIABLES;
 
 /// The characters besides letters and digits that need no quotes in an assignment.
 const PLAIN_MARKS: &str = "_-+=.,:/@%^?*![]{}";
-/// The most bytes that the members of mappings add to a prefix. Each repeats the name of its mapping, so they can be much
+/// The most bytes that the members of mappings add. Each repeats the name of its mapping, so they can be much
 /// larger than the document.
 const MEMBER_BYTES_MAX: usize = 16 << 20;
 
 /// The value of a variable, and the key that gives it.
+#[derive(Clone)]
 pub(super) struct Variable {
-    pub(super) key: String,
-    pub(super) value: String,
+    pub(super) key: Rc<str>,
+    pub(super) value: Rc<str>,
+}
+
+/// A setting with its value as text.
+struct Text {
+    /// The key without its prefix.
+    name: String,
+    layer: usize,
+    variable: Variable,
+}
+
+impl Text {
+    fn new(name: String, Origin { key, layer }: Origin, value: &Document) -> Self {
+        let value = match value {
+            Document::Null => "".into(),
+            Document::String(text) => text.as_str().into(),
+            Document::Bool(_)
+            | Document::Integer(_)
+            | Document::Float(_)
+            | Document::Array(_)
+            | Document::Object(_) => document_to_json(value).into(),
+        };
+        let variable = Variable { key, value };
+        Self {
+            name,
+            layer,
+            variable,
+        }
+    }
 }
 
 /// Returns the variables by their names. A later layer wins.
-pub(super) fn of_layers(layers: Vec<Vec<Setting>>) -> Result<BTreeMap<String, Variable>, CliError> {
-    shape::check(&layers, FolderValue::Text)?;
+pub(super) fn of_settings(settings: Vec<Setting>) -> Result<BTreeMap<String, Variable>, CliError> {
+    let (mappings, others) = divided(setting::without_replaced(settings));
+    check_folders(&others, &mappings)?;
+    let mut texts = Members::of(mappings)?;
+    for setting in others.into_iter().filter(|setting| !setting.is_empty_mapping()) {
+        texts.push(Text::new(setting.name, setting.origin, &setting.value));
+    }
+    // The settings for each name in capitals, by their layers.
+    let mut groups: BTreeMap<String, BTreeMap<usize, Vec<Text>>> = BTreeMap::new();
+    for text in texts {
+        let layers = groups.entry(capitals_of(&text)?).or_default();
+        layers.entry(text.layer).or_default().push(text);
+    }
     let mut all = BTreeMap::new();
-    for mut layer in layers {
-        let members = Members::of(&layer)?;
-        layer.extend(members);
-        all.append(&mut of_layer(layer)?);
+    for (capitals, layers) in groups {
+        let mut spellings = BTreeMap::new();
+        for texts in layers.into_values() {
+            set_spellings(&mut spellings, &capitals, texts)?;
+        }
+        all.extend(spellings);
     }
     if let Some(variable) = all.values().find(|variable| variable.value.contains('\0')) {
         let reason = "has a NUL character, which a variable cannot hold: store it as Base64";
@@ -40,58 +83,86 @@ pub(super) fn of_layers(layers: Vec<Vec<Setting>>) -> Result<BTreeMap<String, Va
     Ok(all)
 }
 
-/// The settings that unsplit mappings would have given without their names that are empty or have a `/`. So adding such a name
-/// to a file takes no variable away.
+/// Returns the names of the folders around a setting.
+fn folders_of(name: &str) -> impl Iterator<Item = &str> {
+    name.match_indices('/').map(|(end, _)| name.split_at(end).0)
+}
+
+/// Separates the unsplit mappings, with all settings at and below their names, from the others.
+fn divided(settings: Vec<Setting>) -> (Vec<Setting>, Vec<Setting>) {
+    let unsplit = settings.iter().filter(|setting| setting.is_unsplit_mapping());
+    let names: BTreeSet<String> = unsplit.map(|setting| setting.name.clone()).collect();
+    settings.into_iter().partition(|setting| {
+        names.contains(&setting.name) || folders_of(&setting.name).any(|folder| names.contains(folder))
+    })
+}
+
+/// Only text may also be a folder, as a .properties file with `log.db` and `log.db.sql` needs.
+fn check_folders(others: &[Setting], mappings: &[Setting]) -> Result<(), CliError> {
+    let values: BTreeMap<&str, &Setting> = others
+        .iter()
+        .filter(|setting| !matches!(setting.value, Document::String(_)) && !setting.is_empty_mapping())
+        .map(|setting| (setting.name.as_str(), setting))
+        .collect();
+    for below in others.iter().chain(mappings) {
+        if let Some(folder) = folders_of(&below.name).find_map(|folder| values.get(folder)) {
+            return Err(also_folder(&folder.origin.key, &below.origin.key));
+        }
+    }
+    Ok(())
+}
+
+/// The settings of unsplit mappings, after all prefixes have merged. Each mapping gives itself as JSON, and also what it would
+/// have given without its names that are empty or have a `/`. So adding such a name to a file takes no variable away.
 #[derive(Default)]
 struct Members {
-    settings: Vec<Setting>,
+    texts: Vec<Text>,
     size_bytes: usize,
 }
 
 impl Members {
-    fn of(layer: &[Setting]) -> Result<Vec<Setting>, CliError> {
+    fn of(mappings: Vec<Setting>) -> Result<Vec<Text>, CliError> {
         let mut members = Self::default();
-        for Setting { key, name, value } in layer {
-            if let Document::Object(fields) = value
-                && shape::is_unsplit(fields)
-            {
-                members.add(key, name, fields)?;
-            }
-        }
-        Ok(members.settings)
+        members.add("", &Folder::of(mappings)?)?;
+        Ok(members.texts)
     }
 
-    /// A document has a limited depth.
-    fn add(
-        &mut self,
-        outer_key: &str,
-        outer_name: &str,
-        fields: &BTreeMap<String, Document>,
-    ) -> Result<(), CliError> {
-        for (field, value) in fields.iter().filter(|(field, _)| is_one_segment(field)) {
-            let key = format!("{outer_key}/{field}");
-            let name = format!("{outer_name}/{field}");
-            self.count(&key, key.len())?;
-            if let Document::Object(inner) = value {
-                self.add(&key, &name, inner)?;
-                if !shape::is_unsplit(inner) {
-                    continue;
+    /// The tree has a limited depth.
+    fn add(&mut self, outer: &str, folder: &Folder) -> Result<(), CliError> {
+        for (field, node) in folder.entries() {
+            // Keys can have an empty name, and it counts unless a mapping is around it.
+            if !is_one_segment(field) && !folder.is_of_keys() {
+                continue;
+            }
+            let name = format!("{outer}{field}");
+            match node {
+                Node::Value(origin, value) => self.push(name, origin, value)?,
+                Node::Folder(inner) => {
+                    self.count(inner.origin(), name.len())?;
+                    self.add(&format!("{name}/"), inner)?;
+                    if !inner.is_of_keys() && !inner.entries().all(|(field, _)| is_one_segment(field)) {
+                        self.push(name, inner.origin(), &inner.clone().into_document())?;
+                    }
                 }
             }
-            let text = text_of(value.clone());
-            self.count(&key, text.len())?;
-            let value = Document::String(text);
-            self.settings.push(Setting { key, name, value });
         }
         Ok(())
     }
 
-    fn count(&mut self, key: &str, size_bytes: usize) -> Result<(), CliError> {
+    fn push(&mut self, name: String, origin: &Origin, value: &Document) -> Result<(), CliError> {
+        let text = Text::new(name, origin.clone(), value);
+        self.count(origin, text.name.len() + text.variable.value.len())?;
+        self.texts.push(text);
+        Ok(())
+    }
+
+    fn count(&mut self, origin: &Origin, size_bytes: usize) -> Result<(), CliError> {
         self.size_bytes += size_bytes;
         if self.size_bytes > MEMBER_BYTES_MAX {
             let message = format!(
-                "with `{key:.1024}`, the variables from within mappings take more than {} MiB: deliver the settings as JSON, \
+                "with `{:.1024}`, the variables from within mappings take more than {} MiB: deliver the settings as JSON, \
                  TOML or YAML",
+                origin.key,
                 MEMBER_BYTES_MAX >> 20
             );
             return Err(CliError::request("value_too_large", message));
@@ -100,44 +171,63 @@ impl Members {
     }
 }
 
-fn of_layer(layer: Vec<Setting>) -> Result<BTreeMap<String, Variable>, CliError> {
-    let mut variables: BTreeMap<String, Variable> = BTreeMap::new();
-    for Setting { key, name, value } in layer {
-        let name = name_of(&name);
-        let refusal = |reason: &str| wrong_key(&key, &format!("gives the variable {name:.1024}, {reason}"));
-        if RESERVED_VARIABLES.contains(&name.as_str()) {
-            return Err(refusal("which belongs to the system: rename the key"));
-        }
-        if name.starts_with(|c: char| c.is_ascii_digit()) {
-            return Err(refusal("which begins with a digit: rename the key"));
-        }
-        if let Some(other) = variables.get(&name) {
-            return Err(refusal(&format!("and so does `{:.1024}`: rename one", other.key)));
-        }
-        let value = text_of(value);
-        variables.insert(name, Variable { key, value });
-    }
-    Ok(variables)
-}
-
-fn name_of(rest: &str) -> String {
+/// Returns the name of a setting in capitals, which every setting has as a variable.
+fn capitals_of(text: &Text) -> Result<String, CliError> {
     let converted = |c: char| match c.is_ascii_alphanumeric() {
         true => c.to_ascii_uppercase(),
         false => '_',
     };
-    rest.chars().map(converted).collect()
+    let name: String = text.name.chars().map(converted).collect();
+    if RESERVED_VARIABLES.contains(&name.as_str()) {
+        return Err(refusal(
+            text,
+            &name,
+            "which belongs to the system: rename the key",
+        ));
+    }
+    if name.starts_with(|c: char| c.is_ascii_digit()) {
+        return Err(refusal(text, &name, "which begins with a digit: rename the key"));
+    }
+    Ok(name)
 }
 
-fn text_of(value: Document) -> String {
-    match value {
-        Document::Null => String::new(),
-        Document::String(text) => text,
-        Document::Bool(_)
-        | Document::Integer(_)
-        | Document::Float(_)
-        | Document::Array(_)
-        | Document::Object(_) => document_to_json(&value),
+fn refusal(text: &Text, name: &str, reason: &str) -> CliError {
+    wrong_key(
+        &text.variable.key,
+        &format!("gives the variable {name:.1024}, {reason}"),
+    )
+}
+
+/// Applies the settings of one prefix that have the same name in capitals, such as `http_proxy` and `HTTP_PROXY`.
+fn set_spellings(
+    spellings: &mut BTreeMap<String, Variable>,
+    capitals: &str,
+    texts: Vec<Text>,
+) -> Result<(), CliError> {
+    let keeps_name = |text: &Text| text.name.eq_ignore_ascii_case(capitals);
+    let main = texts.iter().find(|text| text.name == capitals);
+    let Some(main) = main.or(texts.first()) else {
+        return Ok(());
+    };
+    for other in texts.iter().filter(|text| text.name != main.name) {
+        // One of the two values would reach no variable, or it would be a guess which one the capitals get.
+        if main.name != capitals || !keeps_name(other) {
+            let reason = format!("and so does `{:.1024}`: rename one", main.variable.key);
+            return Err(refusal(other, capitals, &reason));
+        }
     }
+    // A program may read any spelling, so none keeps the value of an earlier prefix.
+    for variable in spellings.values_mut() {
+        variable.clone_from(&main.variable);
+    }
+    spellings.insert(capitals.to_owned(), main.variable.clone());
+    spellings.extend(
+        texts
+            .into_iter()
+            .filter(keeps_name)
+            .map(|text| (text.name, text.variable)),
+    );
+    Ok(())
 }
 
 /// Returns the text of a .env file.
@@ -176,7 +266,7 @@ mod tests {
     use super::*;
 
     fn file(objects: &[&str]) -> Result<String, String> {
-        let variables = of_layers(examples(objects)).map_err(|error| error.to_string())?;
+        let variables = of_settings(examples(objects)).map_err(|error| error.to_string())?;
         Ok(file_text(&variables))
     }
 
@@ -185,13 +275,13 @@ mod tests {
         let shared = r#"{"db/host": "old", "größe": 1.5, "none": null, "tags": ["a"], "on": true}"#;
         assert_eq!(
             file(&[shared, r#"{"db.host": "new"}"#]).unwrap(),
-            "DB_HOST=new\nGR__E=1.5\nNONE=\nON=true\nTAGS='[\"a\"]'\n"
+            "DB_HOST=new\nGR__E=1.5\nNONE=\nON=true\nTAGS='[\"a\"]'\nnone=\non=true\ntags='[\"a\"]'\n"
         );
     }
 
     #[test]
     fn a_name_with_a_slash_takes_no_variable_from_its_mapping() {
-        let whole = r#"{"db": {"host": "new", "k.io/x": 1, "pool": {"max": 2}}, "plain": {"a": 1}}"#;
+        let whole = r#"{"DB": {"host": "new", "k.io/x": 1, "pool": {"max": 2}}, "PLAIN": {"a": 1}}"#;
         let text = file(&[r#"{"db.host": "old"}"#, whole]).unwrap();
         let expected = [
             r#"DB='{"host":"new","k.io/x":1,"pool":{"max":2}}'"#,
@@ -200,6 +290,46 @@ mod tests {
             r#"PLAIN='{"a":1}'"#,
         ];
         assert_eq!(text.lines().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_valid_name_is_kept_and_a_later_prefix_sets_every_spelling() {
+        let both = r#"{"HTTP_PROXY": 1, "http_proxy": 2}"#;
+        for (objects, expected) in [
+            (
+                &[r#"{"TF_VAR_region": 1}"#][..],
+                "TF_VAR_REGION=1\nTF_VAR_region=1\n",
+            ),
+            (&[both], "HTTP_PROXY=1\nhttp_proxy=2\n"),
+            (&[both, r#"{"HTTP_PROXY": 3}"#], "HTTP_PROXY=3\nhttp_proxy=3\n"),
+            (&[both, r#"{"http_proxy": 3}"#], "HTTP_PROXY=3\nhttp_proxy=3\n"),
+            (&[both, r#"{"http/proxy": 3}"#], "HTTP_PROXY=3\nhttp_proxy=3\n"),
+            (
+                &[r#"{"Http_Proxy": 3}"#, both],
+                "HTTP_PROXY=1\nHttp_Proxy=1\nhttp_proxy=2\n",
+            ),
+        ] {
+            assert_eq!(file(objects).unwrap(), expected, "{objects:?}");
+        }
+    }
+
+    #[test]
+    fn mappings_merge_and_an_empty_one_gives_no_variable() {
+        let unsplit = r#"{"DB": {"host": "a", "k.io/x": 1, "tls": {}}}"#;
+        let merged = "DB='{\"host\":\"b\",\"k.io/x\":1,\"tls\":{}}'\nDB_HOST=b\n";
+        for (objects, expected) in [
+            (&[r#"{"path": {}, "a": {}, "a/b": 1}"#][..], "A_B=1\n"),
+            (&[r#"{"A": 1}"#, r#"{"A": {}}"#], ""),
+            (&[r#"{"A": {}}"#, r#"{"A": 1}"#], "A=1\n"),
+            (&[r#"{"A": "text", "A/b": 1}"#], "A=text\nA_B=1\n"),
+            (&[unsplit, r#"{"DB/host": "b"}"#], merged),
+            (
+                &[r#"{"DB/host": "b"}"#, r#"{"DB": {"k.io/x": 1, "tls": {}}}"#],
+                merged,
+            ),
+        ] {
+            assert_eq!(file(objects).unwrap(), expected, "{objects:?}");
+        }
     }
 
     #[test]
@@ -218,7 +348,11 @@ mod tests {
             (r#"{"2fa": "secret"}"#, "`0/2fa`"),
             (r#"{"a-b": "secret", "a/b": "secret"}"#, "`0/a-b`"),
             (r#"{"a": "secret\u0000"}"#, "`0/a`"),
-            (r#"{"a": {"/": 1, "b": "secret"}, "a-b": "secret"}"#, "`0/a/b`"),
+            (r#"{"a": {"/": 1, "b": "secret"}, "a-b": "secret"}"#, "`0/a-b`"),
+            (r#"{"A_B": "secret", "a/b": "secret"}"#, "`0/a/b`"),
+            (r#"{"Ab": "secret", "ab": "secret"}"#, "`0/Ab`"),
+            (r#"{"a": 1, "a/b": "secret"}"#, "`0/a/b`"),
+            (r#"{"a": {"b": 1}, "a/c": "secret"}"#, "`0/a/c`"),
         ] {
             let error = file(&[object]).unwrap_err();
             assert!(error.contains(key) && !error.contains("secret"), "{error}");

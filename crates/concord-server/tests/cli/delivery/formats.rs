@@ -155,11 +155,9 @@ async fn nested_formats_keep_awkward_names_and_values() {
             let name = *random.pick(&names);
             settings.insert(format!("{folder}/{name}"), value(&mut random, &words, scalars));
         }
-        // Only the import of TOML splits an object with such names.
-        if file != "a.toml" {
-            let routes = json!({"/": "no", "k.io/class": {"a": 1}, "": []});
-            settings.insert("web/routes".to_owned(), routes);
-        }
+        let routes = json!({"/": "no", "k.io/class": {"a": 1}, "": []});
+        settings.insert("web/routes".to_owned(), routes);
+        settings.insert("web/tls".to_owned(), json!({}));
         store(&setup, &format!("{file}/"), &settings);
         setup.ok(&format!("mirror {file} --prefix {file}/ --once"));
         let text = setup.read(file);

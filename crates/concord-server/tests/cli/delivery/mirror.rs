@@ -32,7 +32,7 @@ async fn a_new_file_is_private_and_an_existing_one_keeps_its_mode_owner_and_link
     assert_eq!(facts().ino(), before.ino());
 
     setup.write(
-        "real/target.AbCd1234.concord.tmp",
+        "real/.target.AbCd1234.concord.tmp",
         "what a killed process has left",
     );
     setup.ok("put app/db/host two");
@@ -64,7 +64,7 @@ async fn the_file_has_one_revision_of_all_prefixes() {
         let record = |key: &str| format!("{{\"key\":\"{key}\",\"value\":{round}}}\n");
         setup.write(
             &format!("{round}.json"),
-            &[record("a/host"), record("b/port")].concat(),
+            &[record("a/HOST"), record("b/PORT")].concat(),
         );
         writes.push(setup.command(&format!("put-many {round}.json")));
     }
@@ -89,14 +89,14 @@ async fn the_file_has_one_revision_of_all_prefixes() {
 #[tokio::test]
 async fn the_file_outlasts_a_wrong_store_a_restore_and_an_outage() {
     let mut setup = Setup::new().await;
-    setup.ok("put app/a first");
+    setup.ok("put app/A first");
     setup.ok("backup create --to first.backup");
-    let _mirror = setup.start("mirror app.env --prefix app/ --prefix empty/");
+    let _mirror = setup.start("mirror app.env --prefix app/ --optional-prefix empty/");
     setup.wait_for("app.env", "A=first\n").await;
 
     setup.ok("put app/path hunter2");
     setup.wait_for("notes", "`app/path`").await;
-    setup.ok("put app/a second");
+    setup.ok("put app/A second");
     assert_eq!(setup.read("app.env"), "A=first\n");
     setup.ok("delete app/path");
     setup.wait_for("app.env", "A=second\n").await;
@@ -116,24 +116,29 @@ async fn the_file_outlasts_a_wrong_store_a_restore_and_an_outage() {
     setup.cluster.node(1).wipe();
     setup.cluster.start_all();
     setup.cluster.ready().await;
-    setup.ok("put app/a third");
+    setup.wait_for("notes", "no key has the prefix `app/`").await;
+    assert_eq!(setup.read("app.env"), "A=first\n");
+    setup.ok("put app/A third");
     setup.wait_for("app.env", "A=third\n").await;
     let notes = setup.read("notes");
-    assert!(
-        notes.contains("prefix `empty/`") && !notes.contains("hunter2"),
-        "{notes}"
-    );
+    assert!(!notes.contains("hunter2"), "{notes}");
+
+    setup.ok("delete app/A");
+    eventually("the last key has gone", async || {
+        setup.read("app.env").is_empty().then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn earlier_interruptions_do_not_delay_the_file_after_a_restore() {
     let setup = Setup::new().await;
-    setup.ok("put app/a first");
+    setup.ok("put app/A first");
     setup.ok("backup create --to first.backup");
     let _mirror = setup.start("mirror app.env --prefix app/");
     let mut delays = Vec::new();
     for _ in 0..8 {
-        setup.ok("put app/a second");
+        setup.ok("put app/A second");
         setup.wait_for("app.env", "A=second\n").await;
         setup.ok("backup restore first.backup");
         let restored = Instant::now();
@@ -148,7 +153,7 @@ async fn earlier_interruptions_do_not_delay_the_file_after_a_restore() {
 #[tokio::test]
 async fn a_start_in_an_outage_waits_for_the_cluster() {
     let mut setup = Setup::new().await;
-    setup.ok("put app/a new");
+    setup.ok("put app/A new");
     setup.write("app.env", "A=old\n");
     setup.cluster.node(1).kill();
     let _mirror = setup.start("mirror app.env --prefix app/ --timeout 2s -- cat app.env >> runs");
@@ -168,14 +173,14 @@ async fn the_file_waits_through_lost_rights_and_a_revoked_token() {
             &setup.ok(&format!("token create --name {name} --role {role}")),
         );
     };
-    setup.ok("put app/a 1");
-    setup.ok("put app/b 1");
+    setup.ok("put app/A 1");
+    setup.ok("put app/B 1");
     use_new_token("first", "viewer");
     let _mirror = setup.start("mirror app.env --prefix app/ --token-file token");
     setup.wait_for("app.env", "A=1\nB=1\n").await;
 
-    setup.ok("acl set viewer app/a* read");
-    setup.ok("put app/a 2");
+    setup.ok("acl set viewer app/A* read");
+    setup.ok("put app/A 2");
     setup
         .wait_for("notes", "may not read every key with the prefix `app/`")
         .await;
@@ -184,7 +189,7 @@ async fn the_file_waits_through_lost_rights_and_a_revoked_token() {
     setup.wait_for("app.env", "A=2\nB=1\n").await;
 
     setup.ok("token revoke second");
-    setup.ok("put app/a 3");
+    setup.ok("put app/A 3");
     setup.wait_for("notes", "unauthorized").await;
     assert_eq!(setup.read("app.env"), "A=2\nB=1\n");
     use_new_token("third", "editor");
@@ -194,7 +199,7 @@ async fn the_file_waits_through_lost_rights_and_a_revoked_token() {
 #[tokio::test]
 async fn the_token_file_of_the_variable_can_appear_late_and_be_replaced() {
     let setup = Setup::with_tokens().await;
-    setup.ok("put app/a 1");
+    setup.ok("put app/A 1");
     let mut command = setup.command("mirror app.env --prefix app/");
     command.env("CONCORD_TOKEN_FILE", "token");
     command.stderr(File::create(setup.path("notes")).unwrap());
@@ -203,8 +208,8 @@ async fn the_token_file_of_the_variable_can_appear_late_and_be_replaced() {
     setup.write("token", &setup.ok("token create --role viewer"));
     setup.wait_for("app.env", "A=1\n").await;
 
-    setup.ok("acl set viewer app/a* read");
-    setup.ok("put app/a 2");
+    setup.ok("acl set viewer app/A* read");
+    setup.ok("put app/A 2");
     setup.wait_for("notes", "forbidden").await;
     setup.write("token", &setup.ok("token create --role editor"));
     setup.wait_for("app.env", "A=2\n").await;
@@ -213,7 +218,7 @@ async fn the_token_file_of_the_variable_can_appear_late_and_be_replaced() {
 #[tokio::test]
 async fn a_command_that_fails_is_repeated() {
     let setup = Setup::new().await;
-    setup.ok("put app/a 1");
+    setup.ok("put app/A 1");
     let _mirror = setup.start("mirror app.env --prefix app/ -- test -e repaired && echo ok > done");
     setup.wait_for("notes", "sh has failed (exit status: 1)").await;
     setup.write("repaired", "");
@@ -227,13 +232,13 @@ async fn a_command_that_fails_is_repeated() {
 #[tokio::test]
 async fn a_command_that_hangs_is_reported_and_all_changes_meanwhile_run_one_more() {
     let setup = Setup::new().await;
-    setup.ok("put app/a 0");
+    setup.ok("put app/A 0");
     setup.write("hold", "");
     let script = "cat app.env >> runs; while test -e hold; do sleep 0.1; done";
     let mirror = setup.start(&format!("mirror app.env --prefix app/ -- {script}"));
     setup.wait_for("runs", "A=0\n").await;
     for value in 1..=5 {
-        setup.ok(&format!("put app/a {value}"));
+        setup.ok(&format!("put app/A {value}"));
         setup.wait_for("app.env", &format!("A={value}\n")).await;
     }
     setup.wait_for("notes", "sh has not ended after").await;

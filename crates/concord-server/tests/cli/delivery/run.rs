@@ -19,13 +19,19 @@ async fn a_later_prefix_wins_and_the_store_wins_over_the_environment() {
     setup.ok("put web/none null --json");
     setup.ok(r#"put web/pool {"max":2} --json"#);
     let mut command = setup.command(
-        r#"run --prefix shared/ --prefix empty/ --prefix web/ -- echo "$DB_HOST $DB_PORT [$NONE] $POOL $KEPT"; exit 42"#,
+        r#"run --prefix shared/ --optional-prefix empty/ --prefix web/ -- echo "$DB_HOST $DB_PORT [$NONE] $POOL $KEPT"; exit 42"#,
     );
     let inherited = [("DB_HOST", "mine"), ("NONE", "mine"), ("KEPT", "mine")];
     let output = command.envs(inherited).output().unwrap();
     assert_eq!(stdout(&output), "new 5432 [] {\"max\":2} mine\n", "{output:?}");
-    assert_eq!(stderr(&output), "note: no key has the prefix `empty/`\n");
+    assert_eq!(stderr(&output), "");
     assert_eq!(output.status.code(), Some(42));
+
+    setup.write("in.env", "http_proxy=gate\nTF_VAR_region=eu\n");
+    setup.ok("import in.env --to-prefix env/");
+    let mut command = setup.command("run --prefix env/ -- echo $http_proxy $HTTP_PROXY $TF_VAR_region");
+    let output = command.env("http_proxy", "mine").output().unwrap();
+    assert_eq!(stdout(&output), "gate gate eu\n", "{output:?}");
 }
 
 #[tokio::test]

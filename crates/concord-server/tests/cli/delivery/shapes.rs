@@ -31,22 +31,32 @@ async fn a_mapping_keeps_its_variables_when_it_becomes_one_document() {
 }
 
 #[tokio::test]
-async fn prefixes_with_contradicting_structures_are_refused() {
+async fn prefixes_merge_name_by_name_whatever_the_form_of_their_mappings() {
     let setup = Setup::new().await;
-    import(&setup, SPLIT, "split/");
+    import(&setup, "db: {host: old, port: 1}\ntls: {}\n", "split/");
     import(&setup, UNSPLIT, "whole/");
-    import(&setup, "db: {host: last, port: 1, k.io/x: 2}\n", "more/");
-    for prefixes in [
-        "--prefix split/ --prefix whole/",
-        "--prefix whole/ --prefix split/",
-        "--prefix more/ --prefix whole/",
+    for (prefixes, host) in [
+        ("--prefix split/ --prefix whole/", "new"),
+        ("--prefix whole/ --prefix split/", "old"),
     ] {
-        assert_refused_everywhere(&setup, prefixes, "`whole/db`");
+        let variables = setup.ok(&format!("run {prefixes} -- echo $DB_HOST $DB_PORT ${{TLS-none}}"));
+        assert_eq!(variables, format!("{host} 1 none\n"));
+        setup.ok(&format!("mirror a.toml {prefixes} --once"));
+        let expected = format!("[db]\nhost = \"{host}\"\n\"k.io/x\" = 1\nport = 1\n\n[tls]\n");
+        assert_eq!(setup.read("a.toml"), expected);
     }
-    assert_eq!(
-        setup.ok("run --prefix whole/ --prefix more/ -- echo $DB_HOST $DB_PORT"),
-        "last 1\n"
-    );
+}
+
+#[tokio::test]
+async fn an_empty_mapping_contradicts_no_key_below_it() {
+    let setup = Setup::new().await;
+    for text in ["db: {}\n", SPLIT, "db: {}\n"] {
+        import(&setup, text, "app/");
+    }
+    assert_eq!(setup.ok("run --prefix app/ -- echo $DB_HOST"), "old\n");
+
+    setup.write("in.toml", "[db]\n'k.io/x' = 1\n");
+    setup.fails("import in.toml --to-prefix app/", 4, "--prune");
 }
 
 #[tokio::test]

@@ -10,6 +10,8 @@ use std::hash::{DefaultHasher, Hasher as _};
 
 /// The copies of each byte of the file.
 const TEXT_BYTES: usize = 6;
+/// A control character in a string of JSON.
+const CONTROL_BYTES: usize = 6;
 /// A record of an object or of a .env file.
 const RECORD_BYTES: usize = 300;
 /// The parts of TOML. Its parser keeps all tokens, and each table has a map of its own.
@@ -31,8 +33,30 @@ const YAML_NODE_BYTES: usize = 800;
 /// Returns the memory for a text. It may stop counting above the second argument.
 pub(super) type Cost = fn(&[u8], usize) -> usize;
 
+/// Returns the size of a value in a record: as a string if it is UTF-8, and otherwise in Base64.
+pub(super) fn bytes_as_json(value: &[u8]) -> usize {
+    if str::from_utf8(value).is_err() {
+        return value.len().div_ceil(3) * 4;
+    }
+    let size_of = |byte: &u8| match byte {
+        b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
+        ..b' ' => CONTROL_BYTES,
+        _ => 1,
+    };
+    value.iter().map(size_of).sum()
+}
+
+/// Returns the memory for the copies of a text whose values become strings of JSON. A control character grows there, also if
+/// the text has a short escape for it.
+fn of_text(text: &[u8]) -> usize {
+    let is_control = |byte: &&u8| **byte < b' ' && !b"\n\r\t".contains(byte);
+    let is_escape = |pair: &&[u8]| matches!(pair, [b'\\', b'0' | b'a' | b'e' | b'v' | b'x']);
+    let controls = text.iter().filter(is_control).count() + text.windows(2).filter(is_escape).count();
+    (text.len() + controls * CONTROL_BYTES) * TEXT_BYTES
+}
+
 pub(super) fn of_env(text: &[u8], _: usize) -> usize {
-    text.len() * TEXT_BYTES + settings_max(text) * RECORD_BYTES
+    of_text(text) + settings_max(text) * RECORD_BYTES
 }
 
 /// Returns how many settings a .env file has at most.
@@ -80,7 +104,7 @@ pub(super) fn of_properties(text: &[u8], _: usize) -> usize {
         .count()
         .saturating_mul(SPLIT_RECORD_BYTES);
     // A value is also held as UTF-16.
-    records.saturating_add(text.len() * (TEXT_BYTES + 2))
+    records.saturating_add(of_text(text) + text.len() * 2)
 }
 
 /// Leaves out what aliases add, which has a limit of its own.
@@ -95,11 +119,11 @@ pub(super) fn of_yaml(text: &[u8], _: usize) -> usize {
         .filter(starts_node)
         .count()
         .saturating_mul(YAML_NODE_BYTES);
-    nodes.saturating_add(text.len() * TEXT_BYTES)
+    nodes.saturating_add(of_text(text))
 }
 
 pub(super) fn of_toml(text: &[u8], bytes_max: usize) -> usize {
-    let (mut bytes, mut toml, mut rest) = (text.len() * TEXT_BYTES, Toml::default(), text);
+    let (mut bytes, mut toml, mut rest) = (of_text(text), Toml::default(), text);
     toml.begin_key();
     while let Some((token, after)) = split_token(rest).filter(|_| bytes <= bytes_max) {
         bytes = bytes.saturating_add(toml.cost(token, after.len()));

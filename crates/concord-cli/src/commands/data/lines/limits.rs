@@ -1,6 +1,7 @@
 //! How large an input may be. With little memory the limits are lower, so that a large input gets an error and does not
 //! abort the process.
 
+use std::path::Path;
 use std::sync::LazyLock;
 
 use concord_core::limits::DOCUMENT_DEPTH_MAX;
@@ -9,7 +10,7 @@ use concord_raft::os::usable_memory_bytes;
 
 use super::cost::Cost;
 use crate::error::CliError;
-use crate::os::limits_addresses;
+use crate::os::{data_addresses_bytes, limits_addresses};
 
 /// The largest file of a format that is read whole.
 pub(super) const WHOLE_BYTES_MAX: usize = 8 << 20;
@@ -17,7 +18,11 @@ pub(super) const WHOLE_BYTES_MAX: usize = 8 << 20;
 const PROGRAM_BYTES: usize = 16 << 20;
 
 static MEMORY_BYTES: LazyLock<usize> = LazyLock::new(|| {
-    let bytes = usable_memory_bytes().and_then(|bytes| usize::try_from(bytes).ok());
+    let least = usable_memory_bytes()
+        .into_iter()
+        .chain(data_addresses_bytes())
+        .min();
+    let bytes = least.and_then(|bytes| usize::try_from(bytes).ok());
     bytes.unwrap_or(usize::MAX)
 });
 
@@ -59,12 +64,36 @@ pub(super) fn check_record(what: &str, line: usize, bytes: usize) -> Result<(), 
     Err(CliError::request("value_too_large", message))
 }
 
-/// Rejects a text whose parser needs too much memory.
-pub(super) fn check_memory(text: &[u8], cost: Cost) -> Result<(), CliError> {
+/// Rejects whole files whose records together are larger than one record may be. `last` is the file that was added last.
+pub(super) fn check_files(last: &Path, bytes: usize) -> Result<(), CliError> {
+    let bytes_max = *RECORD_BYTES_MAX;
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    let mut message = format!(
+        "with {}, the files take more than {bytes_max} bytes as JSON",
+        last.display()
+    );
+    if bytes_max < BODY_BYTES_MAX {
+        message += &format!(", the limit with {} MiB of memory", *MEMORY_BYTES >> 20);
+    }
+    Err(CliError::request(
+        "value_too_large",
+        message + ": import fewer or smaller files",
+    ))
+}
+
+/// Returns the memory that the data of a command may take.
+pub(crate) fn available_bytes() -> usize {
     // The smallest processes need less than the usual program, and must still read a short file.
     let program_bytes = PROGRAM_BYTES.min(*MEMORY_BYTES / 2);
     let unused_bytes = if limits_addresses() { *MEMORY_BYTES / 8 } else { 0 };
-    let bytes_max = *MEMORY_BYTES - program_bytes - unused_bytes;
+    *MEMORY_BYTES - program_bytes - unused_bytes
+}
+
+/// Rejects a text whose parser needs too much memory.
+pub(super) fn check_memory(text: &[u8], cost: Cost) -> Result<(), CliError> {
+    let bytes_max = available_bytes();
     if cost(text, bytes_max) <= bytes_max {
         return Ok(());
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use concord_input::value::hidden_in;
-use concord_value::document_from_json;
+use concord_value::packed_from_json;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Number, Value, json};
@@ -12,7 +12,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::limits::check_depth;
-use super::settings::{Parsed, SEPARATOR, Settings, is_one_segment};
+use super::settings::{Parsed, SEPARATOR, Settings, is_split};
 use super::split::Found;
 use super::{Place, in_input};
 
@@ -86,8 +86,8 @@ impl<'de> Visitor<'de> for Fields<'de> {
     }
 }
 
-/// Returns a record for each value of nested objects. An array is one value, and so is an object whose names
-/// keys cannot keep.
+/// Returns a record for each value of nested objects. An array is one value, and so is an object that is
+/// empty, or whose names keys cannot keep.
 pub(super) fn of_json(text: &str) -> Result<Parsed, String> {
     // The parser's error for another type would contain the value.
     if !text.trim_start().starts_with('{') {
@@ -97,13 +97,12 @@ pub(super) fn of_json(text: &str) -> Result<Parsed, String> {
     let mut walk = Walk {
         ends: LineEnds::of(text),
         settings: Settings::default(),
-        note: None,
     };
     walk.object(text, "", root, 1)?;
     Ok(walk.settings.finish_tree())
 }
 
-/// Returns a record for each value outside of arrays.
+/// Does the same for the tables of TOML.
 pub(super) fn of_toml(text: &str) -> Result<Parsed, String> {
     let ends = LineEnds::of(text);
     let root = DeTable::parse(text).map_err(|error| {
@@ -117,34 +116,25 @@ pub(super) fn of_toml(text: &str) -> Result<Parsed, String> {
     let mut walk = Walk {
         ends,
         settings: Settings::default(),
-        note: None,
     };
     walk.table("", root.get_ref())?;
-    Ok(walk.finish())
+    Ok(walk.settings.finish())
 }
 
 /// The records of the tables or objects so far.
 struct Walk {
     ends: LineEnds,
     settings: Settings,
-    /// Names the first key that has changed the structure of its table.
-    note: Option<String>,
 }
 
 impl Walk {
-    fn finish(self) -> Parsed {
-        let mut parsed = self.settings.finish();
-        parsed.notes.extend(self.note);
-        parsed
-    }
-
     /// Adds the fields of an object, whose values are parts of `text`. They keep their text, so no number is rounded.
     fn object(&mut self, text: &str, prefix: &str, fields: Fields<'_>, depth: usize) -> Result<(), String> {
         let mut lines_by_name = BTreeMap::new();
         for (name, value) in fields.0 {
             let value = value.get();
             let line = self.ends.line_of(text, value);
-            let key = self.settings.key(line, prefix, &name)?;
+            let key = self.settings.member_key(line, prefix, &name)?;
             // Two objects with one name may have no key in common, but other programs read only one of them.
             if let Some(first) = lines_by_name.insert(name, line) {
                 return Err(format!(
@@ -157,13 +147,13 @@ impl Walk {
                 let inner: Fields<'_> = serde_json::from_str(value).map_err(|_| {
                     format!("line {line}: a name in `{key:.80}` has half of a surrogate pair")
                 })?;
-                if inner.0.iter().all(|(name, _)| is_one_segment(name)) {
+                if is_split(inner.0.iter().map(|(name, _)| name.as_str())) {
                     self.object(text, &format!("{key}{SEPARATOR}"), inner, depth + 1)?;
                     continue;
                 }
             }
             // The reason is left out, because it can contain the value.
-            if document_from_json(value).is_err() {
+            if packed_from_json(value).is_err() {
                 return Err(format!("line {line}: `{key:.80}` {NO_DOCUMENT}"));
             }
             self.settings.add(line, key, value)?;
@@ -175,15 +165,10 @@ impl Walk {
     fn table(&mut self, prefix: &str, table: &DeTable<'_>) -> Result<(), String> {
         for (name, value) in table {
             let line = self.ends.line(name.span().start);
-            let key = self.settings.key(line, prefix, name.get_ref())?;
-            // Unlike in YAML and JSON, such a table is split, because existing stores rely on its keys.
-            if self.note.is_none() && !prefix.is_empty() && !is_one_segment(name.get_ref()) {
-                self.note = Some(format!(
-                    "line {line}: the key `{key:.200}` comes from a name that is empty or has `/`. `concord mirror` nests at \
-                     each `/` of a key: to keep such names, import YAML or nested JSON"
-                ));
-            }
-            if let Some(inner) = value.get_ref().as_table() {
+            let key = self.settings.member_key(line, prefix, name.get_ref())?;
+            if let Some(inner) = value.get_ref().as_table()
+                && is_split(inner.keys().map(|name| name.get_ref().as_ref()))
+            {
                 self.table(&format!("{key}{SEPARATOR}"), inner)?;
                 continue;
             }

@@ -1,14 +1,16 @@
 //! Reads a .properties file by the rules of Java's `Properties.load`. Dots split a name, and every value is text.
 //!
-//! Unlike Java, it rejects a name that is repeated or missing, half of a surrogate pair, and a file that ends within a
-//! setting. The crate `java-properties` is not used, because it rejects all surrogate pairs and replaces invalid bytes.
+//! Unlike Java, it rejects a name that is repeated or missing, half of a surrogate pair, a file that ends within a
+//! setting, and what keys cannot keep. The crate `java-properties` is not used, because it rejects all surrogate pairs and replaces invalid bytes.
 
 use serde_json::Value;
 
-use super::settings::{Parsed, SEPARATOR, Settings};
+use super::settings::{Parsed, SEPARATOR, Settings, refusal};
 
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 const SEPARATORS: [char; 2] = ['=', ':'];
+/// Comments for Java. For Spring Boot, the settings behind them usually belong to one profile.
+const DOCUMENT_SEPARATORS: [&str; 2] = ["#---", "!---"];
 
 /// Returns the records of a text whose lines end with a line feed. Errors contain no value, which may be a secret.
 pub(super) fn records(text: &str) -> Result<Parsed, String> {
@@ -16,13 +18,30 @@ pub(super) fn records(text: &str) -> Result<Parsed, String> {
     // The lines of the current setting, and the number of the first one.
     let mut joined = String::new();
     let mut start = 1;
+    let mut has_settings = false;
+    // The line that has ended a document with settings.
+    let mut separator = None;
     for (number, line) in (1_usize..).zip(text.lines()) {
         // A byte order mark stands inside the text if `cat` has joined files.
-        let line = line.trim_start_matches('\u{feff}').trim_start_matches(BLANKS);
+        let line = line.trim_start_matches('\u{feff}');
+        let is_separator = DOCUMENT_SEPARATORS.contains(&line.trim_end_matches(BLANKS));
+        let line = line.trim_start_matches(BLANKS);
         if joined.is_empty() {
+            if is_separator && has_settings {
+                separator = Some(number);
+            }
             if line.is_empty() || line.starts_with(['#', '!']) {
                 continue;
             }
+            if let Some(separator) = separator {
+                let problem = format!(
+                    "for Spring, a second document starts here, with `{:.80}`",
+                    split(line).0
+                );
+                let remedy = "put each one into a file of its own, remove this line if it is only a comment";
+                return Err(refusal(separator, &problem, remedy));
+            }
+            has_settings = true;
             start = number;
         }
         joined.push_str(line);
@@ -54,6 +73,19 @@ fn add(settings: &mut Settings, line: usize, setting: &str) -> Result<(), String
         return Err(format!("line {line}: the name before `=` or `:` is missing"));
     }
     let name = unescaped(name).map_err(|reason| format!("line {line}: the name {reason}"))?;
+    if name.contains(SEPARATOR) {
+        let problem = format!("the name `{name:.80}` has a `/`, which would become a dot for a program");
+        return Err(refusal(
+            line,
+            &problem,
+            "write the setting in YAML or nested JSON",
+        ));
+    }
+    if name.ends_with('.') && value.is_empty() {
+        let problem =
+            format!("`{name:.80}` ends with a dot and has no value, so its key would stand for a folder");
+        return Err(refusal(line, &problem, "remove the setting"));
+    }
     let key = settings.key(line, "", &name.replace('.', SEPARATOR))?;
     let value = unescaped(value).map_err(|reason| format!("line {line}: `{key:.80}` {reason}"))?;
     settings.add(line, key, Value::String(value))

@@ -1,7 +1,7 @@
 //! Collects the records of a file whose nested names become keys. It holds the rules that all these formats share.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::fmt::{Display, Write as _};
 
 use serde_json::json;
 
@@ -16,13 +16,48 @@ pub(crate) fn is_one_segment(name: &str) -> bool {
     !name.is_empty() && !name.contains(SEPARATOR)
 }
 
+/// Returns whether a mapping with these names becomes keys. Any other is one document, also an empty one.
+pub(super) fn is_split<'a>(names: impl IntoIterator<Item = &'a str>) -> bool {
+    let mut names = names.into_iter().peekable();
+    names.peek().is_some() && names.all(is_one_segment)
+}
+
+/// Returns the error for a part of a file that keys cannot keep. `remedy` says how to write it.
+pub(super) fn refusal(line: usize, problem: &str, remedy: &str) -> String {
+    format!("line {line}: {problem}: {remedy}, or store the whole file with `--format file`")
+}
+
+/// What the value of a key is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shape {
+    /// Anything but a mapping.
+    Plain,
+    EmptyMapping,
+    /// A mapping whose names keys cannot keep.
+    UnsplitMapping,
+}
+
+/// A key of a nested file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TreeKey {
+    pub(crate) line: usize,
+    shape: Shape,
+}
+
+impl TreeKey {
+    /// Returns whether other keys may be below this one.
+    pub(crate) fn is_empty_mapping(self) -> bool {
+        self.shape == Shape::EmptyMapping
+    }
+}
+
 /// What a file contains.
 pub(super) struct Parsed {
     pub(super) records: Vec<Found>,
-    /// Says which keys do not have the structure of the file.
+    /// What the user should know about them.
     pub(super) notes: Vec<String>,
-    /// The line of each key. It is empty unless [`Settings::finish_tree`] has filled it.
-    pub(super) tree_keys: BTreeMap<String, usize>,
+    /// The keys whose structure no stored key may contradict.
+    pub(super) tree_keys: BTreeMap<String, TreeKey>,
 }
 
 impl From<Vec<Found>> for Parsed {
@@ -38,7 +73,7 @@ impl From<Vec<Found>> for Parsed {
 /// The settings of a file so far.
 #[derive(Default)]
 pub(super) struct Settings {
-    lines_by_key: BTreeMap<String, usize>,
+    keys: BTreeMap<String, TreeKey>,
     /// Each key repeats the name of its table, so the keys can be much larger than the file.
     key_bytes: usize,
     records: Vec<Found>,
@@ -57,52 +92,77 @@ impl Settings {
         Ok([prefix, name].concat())
     }
 
+    /// Does the same for a name of a mapping. The top level has no key of its own, so it cannot be one document.
+    pub(super) fn member_key(&mut self, line: usize, prefix: &str, name: &str) -> Result<String, String> {
+        if !is_one_segment(name) {
+            let problem = format!(
+                "the name `{name:.80}` is empty or has a `/`, so its key would stand for nested names"
+            );
+            return Err(refusal(
+                line,
+                &problem,
+                "nest the names, or put this one into a mapping",
+            ));
+        }
+        self.key(line, prefix, name)
+    }
+
     /// Adds a setting whose value is displayed as JSON.
     pub(super) fn add(&mut self, line: usize, key: String, value: impl Display) -> Result<(), String> {
-        if let Some(&other) = self.lines_by_key.get(&key) {
+        if let Some(other) = self.keys.get(&key).map(|other| other.line) {
             return Err(format!(
                 "line {}: two settings give the key `{key:.80}`, the first in line {}: rename or remove one",
                 line.max(other),
                 line.min(other)
             ));
         }
-        let mut record = format!("{{\"key\":{},\"value\":{value}}}", json!(key));
+        let mut record = format!("{{\"key\":{},\"value\":", json!(key));
+        let start = record.len();
+        // Writing to a string cannot fail.
+        let _ = write!(record, "{value}}}");
+        let shape = match record.split_at(start).1.strip_prefix('{') {
+            None => Shape::Plain,
+            Some(rest) if rest.trim_start().starts_with('}') => Shape::EmptyMapping,
+            Some(_) => Shape::UnsplitMapping,
+        };
         record.shrink_to_fit();
         self.records.push(Found::converted(line, record));
-        self.lines_by_key.insert(key, line);
+        self.keys.insert(key, TreeKey { line, shape });
         Ok(())
     }
 
-    /// Returns the records in the order of the file, which `--from-line` needs.
+    /// Like [`Settings::finish_tree`], but stored keys may be above or below a plain value. In .properties, a name may be a
+    /// value and a folder, and existing scripts rely on that for TOML.
     pub(super) fn finish(self) -> Parsed {
-        Parsed {
-            tree_keys: BTreeMap::new(),
-            ..self.finish_tree()
-        }
+        let mut parsed = self.finish_tree();
+        parsed
+            .tree_keys
+            .retain(|_, key| key.shape == Shape::UnsplitMapping);
+        parsed
     }
 
-    /// Also returns the keys, so that an import can refuse stored keys that contradict their structure.
-    ///
-    /// This is not for .properties, where a name may be a value and a folder, nor for TOML, whose imports existing scripts rely on.
+    /// Returns the records in the order of the file, which `--from-line` needs. Also returns the keys, so that an import can
+    /// refuse stored keys that contradict their structure.
     pub(super) fn finish_tree(mut self) -> Parsed {
         self.records.sort_by_key(|found| found.place.line);
         let notes = self.note_on_folder().into_iter().collect();
         Parsed {
             records: self.records,
             notes,
-            tree_keys: self.lines_by_key,
+            tree_keys: self.keys,
         }
     }
 
     /// Names the first key that is also the folder of another one.
     fn note_on_folder(&self) -> Option<String> {
-        self.lines_by_key.iter().find_map(|(key, line)| {
+        self.keys.iter().find_map(|(key, TreeKey { line, .. })| {
             let folder = format!("{key}{SEPARATOR}");
-            let (next, _) = self.lines_by_key.range(folder.clone()..).next()?;
+            let (next, _) = self.keys.range(folder.clone()..).next()?;
             next.starts_with(&folder).then(|| {
                 format!(
                     "line {line}: `{key:.200}` has a value, and is also the folder of `{next:.200}`. `concord mirror` refuses \
-                     such keys for JSON, TOML and YAML: rename one. They can be variables if that value is text"
+                     such keys for JSON, TOML and YAML: rename one, or store the whole file with `--format file`. They can be \
+                     variables"
                 )
             })
         })

@@ -11,9 +11,9 @@ use serde_json::{Deserializer, Map, Value};
 use super::cost::{self, Cost};
 use super::csv::{self, Table};
 use super::limits::{WHOLE_BYTES_MAX, check_memory};
-use super::settings::Parsed;
+use super::settings::{Parsed, TreeKey};
 use super::split::{Found, Split};
-use super::{Place, Text, env, invalid, nested, properties, unreadable, yaml};
+use super::{Place, Text, env, files, invalid, nested, properties, unreadable, yaml};
 use crate::args::{InputArgs, InputFormat};
 use crate::error::CliError;
 use crate::input::{self, Binary};
@@ -61,11 +61,41 @@ enum Reader {
 
 /// A file that was read whole.
 struct Whole {
-    rest: std::vec::IntoIter<Found>,
+    records: Vec<Found>,
+    /// How many of them were taken.
+    taken: usize,
     notes: Vec<String>,
-    tree_keys: BTreeMap<String, usize>,
+    tree_keys: BTreeMap<String, TreeKey>,
     bytes: u64,
     ends_within_line: bool,
+}
+
+impl Whole {
+    fn of(parsed: Parsed) -> Self {
+        let Parsed {
+            records,
+            notes,
+            tree_keys,
+        } = parsed;
+        Self {
+            records,
+            taken: 0,
+            notes,
+            tree_keys,
+            bytes: 0,
+            ends_within_line: false,
+        }
+    }
+
+    fn take(&mut self, from_line: usize) -> Option<Found> {
+        loop {
+            let found = self.records.get(self.taken)?;
+            self.taken += 1;
+            if found.place.line >= from_line {
+                return Some(found.clone());
+            }
+        }
+    }
 }
 
 impl Records {
@@ -75,6 +105,11 @@ impl Records {
         options: &InputArgs,
         from_line: usize,
     ) -> Result<(Self, Option<u64>), CliError> {
+        if options.format == Some(InputFormat::File) {
+            options.check(InputFormat::File)?;
+            let reader = Reader::Whole(Whole::of(files::records(path)?));
+            return Ok((Self::reading(reader, from_line), None));
+        }
         let failed = |error| CliError::io(input::name_of(path), error);
         let file = input::open(path).map_err(failed)?;
         let mut head = input::head(&file).map_err(failed)?;
@@ -139,12 +174,17 @@ impl Records {
                 whole(source, cost::addresses_of_toml, nested::of_toml)?
             }
             InputFormat::Toml => whole(source, cost::of_toml, nested::of_toml)?,
-            InputFormat::Object => whole(source, cost::of_object, nested::of_object)?,
-            InputFormat::JsonNested => whole(source, cost::of_nested_json, nested::of_json)?,
+            InputFormat::Object => whole_json(source, cost::of_object, nested::of_object)?,
+            InputFormat::JsonNested => whole_json(source, cost::of_nested_json, nested::of_json)?,
             InputFormat::Yaml => whole(source, cost::of_yaml, yaml::records)?,
             InputFormat::Properties => whole(source, cost::of_properties, properties::records)?,
+            InputFormat::File => unreachable!("`open` reads whole files itself"),
         };
-        Ok(Self {
+        Ok(Self::reading(reader, from_line))
+    }
+
+    const fn reading(reader: Reader, from_line: usize) -> Self {
+        Self {
             reader,
             from_line,
             has_begun: false,
@@ -152,7 +192,7 @@ impl Records {
             is_properties: false,
             needs_line_end: false,
             has_notes: true,
-        })
+        }
     }
 
     /// Prints no notes, for a first reading that only checks the input.
@@ -161,8 +201,21 @@ impl Records {
         self
     }
 
-    /// Returns the line of each key of YAML or nested JSON. Other formats give none.
-    pub(crate) fn take_tree_keys(&mut self) -> BTreeMap<String, usize> {
+    /// Returns whether the input has settings or files, which belong together. Records and tables can have any size.
+    pub(crate) const fn is_whole(&self) -> bool {
+        matches!(self.reader, Reader::Whole(_))
+    }
+
+    /// Begins such an input again, without its notes.
+    pub(crate) const fn rewind(&mut self) {
+        if let Reader::Whole(file) = &mut self.reader {
+            file.taken = 0;
+            self.has_notes = false;
+        }
+    }
+
+    /// Returns the keys whose structure no stored key may contradict.
+    pub(crate) fn take_tree_keys(&mut self) -> BTreeMap<String, TreeKey> {
         match &mut self.reader {
             Reader::Json(_) | Reader::Csv(_) => BTreeMap::new(),
             Reader::Whole(file) => std::mem::take(&mut file.tree_keys),
@@ -208,7 +261,7 @@ impl Records {
         let found = match &mut self.reader {
             Reader::Json(split) => split.take()?,
             Reader::Csv(table) => table.take(line)?,
-            Reader::Whole(file) => file.rest.find(|found| found.place.line >= line),
+            Reader::Whole(file) => file.take(line),
         };
         // This is no error, because a script may import the new lines of a file that has not grown.
         if self.has_notes && is_first && found.is_none() && line > 1 {
@@ -312,6 +365,31 @@ fn whole<P: Into<Parsed>>(
     cost: Cost,
     parse: impl FnOnce(&str) -> Result<P, String>,
 ) -> Result<Reader, CliError> {
+    parsed(&read_whole(source)?, cost, parse)
+}
+
+/// Does the same for JSON, which may have comments and final commas.
+fn whole_json<P: Into<Parsed>>(
+    source: Text,
+    cost: Cost,
+    parse: impl FnOnce(&str) -> Result<P, String>,
+) -> Result<Reader, CliError> {
+    let written = read_whole(source)?;
+    // The library ends a comment only at a line feed.
+    let as_line_feed = |byte: &u8| if *byte == b'\r' { b'\n' } else { *byte };
+    let mut bytes: Vec<u8> = written.iter().map(as_line_feed).collect();
+    // It fails only at a `/` that begins no comment. The parser then reports that with its line.
+    let _ = json_strip_comments::strip_slice(&mut bytes);
+    // The line ends within a comment have become spaces, and errors would name wrong lines.
+    for (byte, written) in bytes.iter_mut().zip(written) {
+        if matches!(written, b'\n' | b'\r') {
+            *byte = written;
+        }
+    }
+    parsed(&bytes, cost, parse)
+}
+
+fn read_whole(source: Text) -> Result<Vec<u8>, CliError> {
     let mut bytes = Vec::new();
     let size = source
         .take(WHOLE_BYTES_MAX as u64 + 1)
@@ -322,21 +400,21 @@ fn whole<P: Into<Parsed>>(
             format!("a file of this format can have {WHOLE_BYTES_MAX} bytes: use records in JSON or CSV");
         return Err(CliError::request("value_too_large", message));
     }
-    check_memory(&bytes, cost)?;
-    let text =
-        text::checked(&bytes).map_err(|place| CliError::request("invalid_value", place.to_string()))?;
+    Ok(bytes)
+}
+
+fn parsed<P: Into<Parsed>>(
+    bytes: &[u8],
+    cost: Cost,
+    parse: impl FnOnce(&str) -> Result<P, String>,
+) -> Result<Reader, CliError> {
+    check_memory(bytes, cost)?;
+    let text = text::checked(bytes).map_err(|place| CliError::request("invalid_value", place.to_string()))?;
     // A file from Windows gives the same values of several lines.
     let parsed = parse(&text.replace("\r\n", "\n").replace('\r', "\n")).map_err(invalid)?;
-    let Parsed {
-        records,
-        notes,
-        tree_keys,
-    } = parsed.into();
     Ok(Reader::Whole(Whole {
-        rest: records.into_iter(),
-        notes,
-        tree_keys,
-        bytes: size as u64,
+        bytes: bytes.len() as u64,
         ends_within_line: !text.is_empty() && !text.ends_with(['\n', '\r']),
+        ..Whole::of(parsed.into())
     }))
 }

@@ -27,7 +27,7 @@ enum Within {
 }
 
 /// The text of a record.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Found {
     pub(super) place: Place,
     pub(super) text: String,
@@ -140,6 +140,7 @@ impl Split {
     /// Reads an object. Returns `None` if it is not wanted, or is a page whose records follow.
     fn record(&mut self, is_wanted: bool) -> Result<Option<Found>, CliError> {
         let place = Place {
+            is_file: false,
             line: self.line,
             column: self.column,
             is_item: self.within != Within::Nothing,

@@ -16,11 +16,13 @@ use std::path::Path;
 
 use bytes::Bytes;
 use concord_core::key::KeyRange;
-use concord_kv::{Concord, Value};
+use concord_kv::{Concord, Error, Value};
 use futures::TryStreamExt as _;
 
+pub(super) use self::batches::is_too_large;
 use self::conditions::Conditions;
 use self::steps::Tally;
+pub(super) use self::steps::position;
 use super::plan::{Action, Counts, Planner};
 use super::{Done, checks, stopped};
 use crate::args::ImportArgs;
@@ -31,7 +33,7 @@ use crate::error::CliError;
 use crate::session::Session;
 
 /// How often an import plans. It needs no pause, because a conflict means that another client has made progress.
-const ATTEMPTS_MAX: usize = 20;
+pub(super) const ATTEMPTS_MAX: usize = 20;
 
 /// The writes of a plan. Each entry has the revision of its key in the store.
 #[derive(Default)]
@@ -75,7 +77,7 @@ async fn write(
         let plan = planning.await?;
         if let Some(id) = args.confirm {
             match confirmed.replace(plan.hash) {
-                None => plan.check_is(id)?,
+                None => plan.check_is(db, id).await?,
                 Some(hash) if hash == plan.hash => {}
                 Some(_) => return Err(plan.refusal()),
             }
@@ -88,11 +90,24 @@ async fn write(
             return Ok(done);
         }
     }
+    Err(conflicts())
+}
+
+/// Returns the error after the last attempt.
+pub(super) fn conflicts() -> CliError {
     let message = format!(
         "other clients have changed the keys during each of {ATTEMPTS_MAX} attempts, and nothing was written: run the \
          command again, or use a narrower prefix"
     );
-    Err(CliError::request("condition_failed", message))
+    CliError::request("condition_failed", message)
+}
+
+/// Says what a transaction with all writes of an import has written, after it has failed.
+pub(super) fn written_after(error: &Error) -> &'static str {
+    match error.may_have_written() {
+        true => "the import was applied completely or not at all: --dry-run shows what is left to do",
+        false => "nothing was written",
+    }
 }
 
 /// Returns the range in which `--confirm` can notice every write.
@@ -162,10 +177,7 @@ async fn commit(
     let all = puts.iter().map(steps::put).chain(deletes.iter().map(delete));
     let txn = all.fold(txn, |txn, step| txn.then(step));
     let outcome = db.transact_with_counts(txn, key_counts).await.map_err(|error| {
-        let hint = match error.may_have_written() {
-            true => "the import was applied completely or not at all: --dry-run shows what is left to do",
-            false => "nothing was written",
-        };
+        let hint = written_after(&error);
         steps::failed(error, puts.iter().chain(&deletes), hint)
     })?;
     if !outcome.succeeded {

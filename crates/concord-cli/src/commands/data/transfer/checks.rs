@@ -62,15 +62,33 @@ pub(super) async fn look_ahead(
     let start = file.stream_position().map_err(failed)?;
     let (records, _) = Records::open(path, &args.read, args.from_line)?;
     let mut records = records.without_notes();
+    let mut batch = check_keys(&mut records, selection, args)?;
+    file.seek(SeekFrom::Start(start)).map_err(failed)?;
+    may_write(session, &mut batch, args).await.map(|_| ())
+}
+
+/// Checks all records of settings or files, also from a pipe. The result has counted the records that are left out.
+pub(super) fn check_all(
+    session: &mut Session,
+    records: &mut Records,
+    selection: Selection,
+    args: &ImportArgs,
+) -> Result<Lines, CliError> {
+    let checked = check_keys(records, selection, args)?;
+    check_whole(session, records.gap(), args)?;
+    Ok(checked)
+}
+
+/// Reads an input to its end, and keeps no record.
+fn check_keys(records: &mut Records, selection: Selection, args: &ImportArgs) -> Result<Lines, CliError> {
     let mut batch = lines(selection, args);
-    while batch.read(&mut records)? {
+    while batch.read(records)? {
         for record in batch.parsed() {
             check_key(&record?).map_err(|error| batch.about(0, error))?;
         }
         batch.remove(batch.count());
     }
-    file.seek(SeekFrom::Start(start)).map_err(failed)?;
-    may_write(session, &mut batch, args).await.map(|_| ())
+    Ok(batch)
 }
 
 /// Reads and checks the whole input, for an import that compares it with the store before it writes.

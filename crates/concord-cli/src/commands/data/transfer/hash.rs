@@ -5,6 +5,9 @@
 //! A plan appears in the logs of CI, and a hash lets its reader test guesses of a short secret. So a value that is not
 //! written enters only as its revision, and the printed form is a password hash whose salt is the id of the cluster. A
 //! random salt would be printed too, and two dry runs would then show different plans for the same writes.
+//!
+//! A key that a revert has removed again has no revision. So the printed form also carries the revision of its last removal.
+//! That is not hashed, because the history forgets it, and a plan must not fail for its age.
 
 use std::io;
 
@@ -77,8 +80,24 @@ impl Hasher {
 }
 
 impl PlanHash {
-    /// Returns the plan as users see it. This is slow on purpose.
-    pub(super) fn id(&self) -> Result<u128, CliError> {
+    /// Returns the plan as users see it. Both of its halves carry `removal`, so that a mistyped digit gives no other valid plan.
+    pub(super) fn id(&self, removal: u64) -> Result<u128, CliError> {
+        let removal = u128::from(removal);
+        Ok(self.stretched()? ^ ((removal << u64::BITS) | removal))
+    }
+
+    /// Returns the `removal` of an id, or `None` if the id is that of another plan.
+    pub(super) fn removal_in(&self, id: u128) -> Result<Option<u64>, CliError> {
+        let both = self.stretched()? ^ id;
+        let high = both >> u64::BITS;
+        if high != both & u128::from(u64::MAX) {
+            return Ok(None);
+        }
+        Ok(u64::try_from(high).ok())
+    }
+
+    /// This is slow on purpose.
+    fn stretched(&self) -> Result<u128, CliError> {
         let failed =
             |error: argon2::Error| CliError::io("cannot hash the plan", io::Error::other(error.to_string()));
         let mut id = [0_u8; 16];

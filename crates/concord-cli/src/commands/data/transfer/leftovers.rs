@@ -1,20 +1,22 @@
-//! Refuses an import of YAML or nested JSON that would leave the keys of an earlier structure beside those of the new one.
+//! Refuses an import of nested settings that would leave the keys of an earlier structure beside those of the new one.
 //!
 //! If `db` becomes a mapping, or stops being one, programs would get both forms, or `run` and `mirror` would refuse them.
+//! An empty mapping contradicts no key below it.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 
-use concord_kv::{Concord, ErrorKind};
+use concord_kv::{Concord, Document, ErrorKind, Value};
 use futures::StreamExt as _;
 
 use crate::args::ImportArgs;
-use crate::commands::data::lines::{Records, Selection};
+use crate::commands::data::lines::{Records, Selection, TreeKey};
+use crate::commands::data::rate::Retry;
 use crate::error::CliError;
 use crate::output::records::bytes_text;
 
-/// The line of each key that the import writes.
-type Keys = BTreeMap<Vec<u8>, usize>;
+/// The keys that the import writes.
+type Keys = BTreeMap<Vec<u8>, TreeKey>;
 
 /// Fails if a stored key that the input lacks is above or below one of its keys.
 pub(super) async fn check(
@@ -29,7 +31,7 @@ pub(super) async fn check(
     }
     let keys: Keys = tree_keys
         .into_iter()
-        .filter_map(|(key, line)| Some((selection.of_key(key.as_bytes())?, line)))
+        .filter_map(|(key, facts)| Some((selection.of_key(key.as_bytes())?, facts)))
         .collect();
     let Some((start, end)) = span(&keys, selection.to.len()) else {
         return Ok(());
@@ -42,17 +44,28 @@ pub(super) async fn check(
             Err(error) if error.kind() == ErrorKind::Forbidden => return Ok(()),
             Err(error) => return Err(error.into()),
         };
-        if let Some((key, line)) = contradicted(&keys, record.key.as_bytes()) {
+        let stored = record.key.as_bytes();
+        if let Some((key, TreeKey { line, .. })) = contradicted(&keys, stored) {
+            if key.starts_with(stored) && has_no_value(db, stored).await? {
+                continue;
+            }
             let message = format!(
                 "line {line}: `{:.200}` contradicts the stored key `{:.200}`, because one is the folder of the other: delete \
                  the stored key, or add --prune to delete all keys that the file lacks",
                 bytes_text(key),
-                bytes_text(record.key.as_bytes())
+                bytes_text(stored)
             );
             return Err(CliError::request("invalid_request", message));
         }
     }
     Ok(())
+}
+
+/// Returns whether a key is an empty mapping, or has gone.
+async fn has_no_value(db: &Concord, key: &[u8]) -> Result<bool, CliError> {
+    let empty = Value::document(&Document::Object(BTreeMap::new())).ok();
+    let found = Retry::per_request(db).send(|| db.get(key)).await?;
+    Ok(found.data.is_none_or(|entry| Some(entry.to_value()) == empty))
 }
 
 /// Returns a range with the top-level names of all keys, and with all that is below those.
@@ -77,12 +90,13 @@ fn folders_of(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     separators.map(move |(end, _)| key.split_at(end).0)
 }
 
-/// Returns a key of the input that is above or below a stored key, with its line.
-fn contradicted<'a>(keys: &'a Keys, stored: &[u8]) -> Option<(&'a Vec<u8>, &'a usize)> {
+/// Returns a key of the input that is above or below a stored key.
+fn contradicted<'a>(keys: &'a Keys, stored: &[u8]) -> Option<(&'a Vec<u8>, &'a TreeKey)> {
     if keys.contains_key(stored) {
         return None;
     }
-    if let Some(above) = folders_of(stored).find_map(|folder| keys.get_key_value(folder)) {
+    let mut above = folders_of(stored).filter_map(|folder| keys.get_key_value(folder));
+    if let Some(above) = above.find(|(_, key)| !key.is_empty_mapping()) {
         return Some(above);
     }
     let folder = [stored, b"/".as_slice()].concat();

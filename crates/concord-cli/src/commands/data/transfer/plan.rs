@@ -3,9 +3,10 @@
 //! A dry run, `--prune` and `--confirm` share this, so an import does what its dry run lists.
 //! Not here: printing (`preview`) and writing (`apply`).
 
+use bytes::Bytes;
 use concord_core::key::KeyRange;
 use concord_core::limits::KEY_BYTES_MAX;
-use concord_kv::Concord;
+use concord_kv::{Concord, ErrorKind};
 use futures::{StreamExt as _, stream};
 
 use super::hash::{Hasher, PlanHash};
@@ -19,7 +20,7 @@ use crate::error::CliError;
 /// The most keys that an import changes in one revision.
 pub(super) const CHANGED_KEYS_MAX: usize = 1_000;
 /// The most bytes of these keys and their new values.
-const CHANGED_BYTES_MAX: usize = 4 << 20;
+pub(super) const CHANGED_BYTES_MAX: usize = 4 << 20;
 /// The same limits for messages.
 pub(super) const BEYOND_LIMITS: &str = "more than 1,000 keys or 4 MiB";
 
@@ -95,15 +96,73 @@ impl Counts {
 pub(super) struct Plan {
     pub(super) counts: Counts,
     pub(super) hash: PlanHash,
+    /// The first key that it creates.
+    first_created: Option<Bytes>,
+}
+
+/// When a key that a plan creates was last removed.
+#[derive(Clone, Copy, Default)]
+struct Removal {
+    /// 0 if the history has no removal.
+    revision: u64,
+    /// The revision of the store.
+    present: u64,
 }
 
 impl Plan {
-    /// Fails unless this is the plan that a dry run has shown.
-    pub(super) fn check_is(&self, confirmed: u128) -> Result<(), CliError> {
-        if self.counts.is_one_revision() && self.hash.id()? == confirmed {
-            return Ok(());
+    /// Returns the plan as a dry run shows it, or `None` if it takes several revisions.
+    pub(super) async fn id(&self, db: &Concord) -> Result<Option<u128>, CliError> {
+        if !self.counts.is_one_revision() {
+            return Ok(None);
         }
-        Err(self.refusal())
+        self.hash.id(self.removal(db).await?.revision).map(Some)
+    }
+
+    /// Fails unless this is the plan that a dry run has shown.
+    pub(super) async fn check_is(&self, db: &Concord, confirmed: u128) -> Result<(), CliError> {
+        if !self.counts.is_one_revision() {
+            return Err(self.refusal());
+        }
+        let Some(shown) = self.hash.removal_in(confirmed)? else {
+            return Err(self.refusal());
+        };
+        let removal = self.removal(db).await?;
+        if shown > removal.present {
+            return Err(self.refusal());
+        }
+        // A lower revision says only that the history has forgotten the removal which the dry run saw.
+        if removal.revision > shown {
+            let message = format!(
+                "revision {} has removed a key that the plan creates, as a revert of the plan does. Nothing was written: \
+                 look at a new dry run",
+                removal.revision
+            );
+            return Err(CliError::request("condition_failed", message));
+        }
+        Ok(())
+    }
+
+    /// A revert gives every other key a new revision, which changes the hash. It removes all keys that the plan has created, so
+    /// one of them is enough to tell.
+    async fn removal(&self, db: &Concord) -> Result<Removal, CliError> {
+        let Some(key) = &self.first_created else {
+            return Ok(Removal::default());
+        };
+        let page = match Retry::per_request(db).send(|| db.removed(key).limit(1)).await {
+            Ok(page) => page,
+            // The plan does not see this key either.
+            Err(error) if error.kind() == ErrorKind::Forbidden => return Ok(Removal::default()),
+            Err(error) => return Err(error.into()),
+        };
+        let removed = page
+            .data
+            .keys
+            .iter()
+            .find(|removed| removed.key.as_bytes() == &key[..]);
+        Ok(Removal {
+            revision: removed.map_or(0, |removed| removed.revision.get()),
+            present: page.revision.get(),
+        })
     }
 
     /// Returns the error for a confirmation of another plan.
@@ -174,6 +233,7 @@ impl<'a> Planner<'a> {
         let stored = self.stored(db, &records);
         let mut pairs = Pairs::new(stored, records.sorted());
         let mut counts = Counts::default();
+        let mut first_created = None;
         let mut hasher = Hasher::new(self.prefix.clone());
         while let Some(pair) = pairs.take().await? {
             let (action, entry) = match pair {
@@ -189,6 +249,9 @@ impl<'a> Planner<'a> {
                     (action, new)
                 }
             };
+            if action == Action::Create {
+                first_created.get_or_insert_with(|| entry.key.clone());
+            }
             counts.add(action, &entry);
             hasher.add(action, &entry);
             visit(action, entry)?;
@@ -198,7 +261,11 @@ impl<'a> Planner<'a> {
             db.whoami().await?;
         }
         let hash = hasher.finish(db.known_cluster_id().unwrap_or_default());
-        Ok(Plan { counts, hash })
+        Ok(Plan {
+            counts,
+            hash,
+            first_created,
+        })
     }
 
     fn stored<'d>(&self, db: &'d Concord, records: &Sorter) -> Entries<'d> {

@@ -55,13 +55,9 @@ pub(super) async fn show(
     });
     let plan = planning.await?;
     if let Some(confirmed) = args.confirm {
-        plan.check_is(confirmed)?;
+        plan.check_is(db, confirmed).await?;
     }
-    let id = plan
-        .counts
-        .is_one_revision()
-        .then(|| plan.hash.id())
-        .transpose()?;
+    let id = plan.id(db).await?;
     summarize(out, &plan.counts, id)
 }
 

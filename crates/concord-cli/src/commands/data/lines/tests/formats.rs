@@ -251,7 +251,7 @@ fn ambiguous_input_is_rejected_with_its_line() {
         (Object, "{\"a\":1,\n\"a\":2}", "line 2: `a` is also set in line 1"),
         (Toml, "a = 1\na = 2", "line 2: this is not TOML"),
         (Toml, "a = [inf]", "line 1: `a` has a number"),
-        (Toml, "a.b = 1\n\"a/b\" = 2", "line 2: two settings"),
+        (Toml, "a.b = 1\n\"a/b\" = 2", "line 2: the name `a/b`"),
         (Csv, "ver,1.10", "line 1: the first line must name"),
         (Csv, "key, value\na, 1", "line 2: a cell has spaces"),
         (Csv, "key,value,note", "line 1: the column `note`"),

@@ -12,8 +12,7 @@ fn error_of(format: InputFormat, text: &str) -> String {
 
 #[test]
 fn yaml_and_json_are_split_like_toml() {
-    let expected =
-        json!({"db/host": "a", "db/pool/size": 8, "db/a.b": 0.5, "users": [{"admin": true}], "none": []});
+    let expected = json!({"db/host": "a", "db/pool/size": 8, "db/a.b": 0.5, "users": [{"admin": true}], "none": [], "empty": {}});
     for (format, text) in [
         (
             Toml,
@@ -35,29 +34,75 @@ fn yaml_and_json_are_split_like_toml() {
 
 #[test]
 fn a_mapping_whose_names_keys_cannot_keep_is_one_document() {
-    let text =
-        r#"{"a/b": {"c": 1}, "web": {"port": 80, "routes": {"/": "y", "api": {"n": 1}}}, "e": {"": 2}}"#;
-    let expected =
-        json!({"a/b/c": 1, "web/port": 80, "web/routes": {"/": "y", "api": {"n": 1}}, "e": {"": 2}});
+    let text = r#"{"web": {"port": 80, "routes": {"/": "y", "api": {"n": 1}}}, "e": {"": 2}}"#;
+    let expected = json!({"web/port": 80, "web/routes": {"/": "y", "api": {"n": 1}}, "e": {"": 2}});
     for format in [Yaml, JsonNested] {
         check_in_every_encoding(format, text, &expected);
     }
-    let text = "a: &a\n  k.io/v: 1.10\nb:\n  <<: *a\n  tls: no\n";
+    let text = "a: &a\n  k.io/v: '1.10'\nb:\n  <<: *a\n  tls: 'no'\n";
     let expected = json!({"a": {"k.io/v": "1.10"}, "b": {"k.io/v": "1.10", "tls": "no"}});
     check_in_every_encoding(Yaml, text, &expected);
-    check_in_every_encoding(Toml, "[a]\n'k.io/v' = 1\n", &json!({"a/k.io/v": 1}));
+    check_in_every_encoding(Toml, "[a]\n'k.io/v' = 1\n", &json!({"a": {"k.io/v": 1}}));
     let repeated = error_of(JsonNested, r#"{"a": {"/": 1, "/": 2}}"#);
     assert!(repeated.contains("`a` cannot be stored"), "{repeated}");
 }
 
 #[test]
-fn a_yaml_number_that_would_change_stays_text() {
-    let texts = "no on y 1.10 0123 +1 -0 0x1F 0o17 1_000 1e3 1.5e+3 12e4567 .5 1. .inf .nan inf NaN 1:30 2020-01-31 \
-                 18446744073709551616 -9223372036854775809 0.1234567890123456789 tRuE";
-    for text in texts.split(' ') {
+fn a_yaml_value_is_refused_if_its_type_or_its_spelling_would_change() {
+    let ambiguous = "no on y OFF 1.10 0.50 0123 089 +1 -0 0x1F 0o17 0b1 1_000 1e3 1e+300 1.5e+3 12e4567 .5 1. .inf -.INF .nan \
+                     1:30 22:22 0:30.5 18446744073709551616 -9223372036854775809 0.1234567890123456789";
+    for text in ambiguous.split(' ') {
+        for file in [
+            format!("z: 1\na: {text}\n"),
+            format!("a:\n- [{text}]\n"),
+            format!("&k {text}: 1\na: *k\n"),
+        ] {
+            let error = error_of(Yaml, &file);
+            let parts = ["line 2: a value of `a`", "in quotes", "--format file"];
+            assert!(parts.iter().all(|part| error.contains(part)), "{file}: {error}");
+        }
+        let quoted = stored(Yaml, format!("a: '{text}'\nb: !!str {text}\n").as_bytes(), 1);
+        assert_eq!(quoted, Ok(json!({"a": text, "b": text})));
+    }
+    assert!(error_of(Yaml, "a: !!int 0644\n").contains("a value of `a`"));
+    for text in "inf NaN tRuE nO 2020-01-31 10.0.0.8 1.2.3 8080:80 09:30 . _1 0x 1e e3 30s 1,5".split(' ') {
         let found = stored(Yaml, format!("a: {text}\nb:\n- {text}\n").as_bytes(), 1);
         assert_eq!(found, Ok(json!({"a": text, "b": [text]})));
     }
+}
+
+#[test]
+fn what_keys_cannot_keep_is_refused_with_its_line_its_name_and_the_other_way() {
+    for (format, text, name) in [
+        (Yaml, "a: 1\n/health: open\n", "`/health`"),
+        (Yaml, "a: 1\n'': open\n", "``"),
+        (Toml, "a = 1\n'b/c' = 1\n", "`b/c`"),
+        (JsonNested, "{\n\"b/c\": 1}", "`b/c`"),
+        (Properties, "a=1\nmime.text/html=gzip\n", "`mime.text/html`"),
+        (Properties, "a=1\nb.=\n", "`b.`"),
+        (Properties, "a=1\n#---\nlogin.skip=true\n", "`login.skip`"),
+        (Properties, "a=1\n!--- \n\nb=1\n", "`b`"),
+    ] {
+        let error = error_of(format, text);
+        let is_complete =
+            error.starts_with("line 2: ") && error.contains(name) && error.contains("--format file");
+        assert!(is_complete, "{text}: {error}");
+    }
+    let comments = "#---\na=1\n#----\n #---\nb=2\n#---\n";
+    check_in_every_encoding(Properties, comments, &json!({"a": "1", "b": "2"}));
+}
+
+#[test]
+fn json_may_have_comments_and_final_commas_and_a_yaml_bracket_any_indentation() {
+    let text = "// it's first\n{\"a\": {/* \"x\":\n1 */ \"b\": [\"//\", 2,],}, // c\n\"e\": { /**/ },\n}\n";
+    check_in_every_encoding(JsonNested, text, &json!({"a/b": ["//", 2], "e": {}}));
+    assert_eq!(stored(JsonNested, b"{// c\r\"a\": 1}", 1), Ok(json!({"a": 1})));
+    for text in ["{/* 1\n2 */\n\"a\": /}", "{/* 1\n2 */ \"a\": 1,\n\"a\": 2}"] {
+        let error = error_of(JsonNested, text);
+        assert!(error.starts_with("line 3:"), "{error}");
+    }
+    let text = "web:\n  command: [\n    \"start\"\n  ]\n";
+    check_in_every_encoding(Yaml, text, &json!({"web/command": ["start"]}));
 }
 
 #[test]
@@ -103,8 +148,9 @@ fn an_empty_yaml_document_does_not_count() {
 
 #[test]
 fn yaml_names_are_their_text() {
-    let text = "80: a\ntrue: b\n1.10: c\n~: d\n'<<': e\nx/y: &n 7\n*n : f\n";
-    let expected = json!({"80": "a", "true": "b", "1.10": "c", "~": "d", "<<": "e", "x/y": 7, "7": "f"});
+    let text = "80: a\non: g\ntrue: b\n1.10: c\n~: d\n'<<': e\nx: &n 7\n*n : f\n";
+    let expected =
+        json!({"80": "a", "on": "g", "true": "b", "1.10": "c", "~": "d", "<<": "e", "x": 7, "7": "f"});
     check_in_every_encoding(Yaml, text, &expected);
 }
 
@@ -151,7 +197,7 @@ fn a_file_without_settings_has_no_records() {
         (Yaml, "# nothing\n"),
         (Yaml, "---\n"),
         (Yaml, "{}\n"),
-        (JsonNested, "{\"a\": {}}"),
+        (JsonNested, "{}"),
         (Properties, "\n# nothing\n"),
     ] {
         assert_eq!(stored(format, text.as_bytes(), 1), Ok(json!({})), "{text}");
@@ -194,7 +240,7 @@ fn errors_in_yaml_name_the_line_and_no_value() {
             Yaml,
             "a: {b: 1}\na/b: s3cret\n",
             "line 2:",
-            "`a/b`, the first in line 1",
+            "`a/b` is empty or has a `/`",
         ),
         (Yaml, "a: 1\nb: {{ s3cret }}\n", "line 2:", "cannot be a name"),
         (Yaml, "a: 1\nb: &b [*b]\n", "line 2:", "its own anchor"),
@@ -222,7 +268,7 @@ fn errors_in_json_and_properties_name_the_line_and_no_value() {
             JsonNested,
             "{\"a\":{\"b\":1},\n\"a/b\":2}",
             "line 2:",
-            "two settings",
+            "has a `/`",
         ),
         (
             JsonNested,
@@ -242,7 +288,7 @@ fn errors_in_json_and_properties_name_the_line_and_no_value() {
             "line 2:",
             "`a/b`, the first in line 1",
         ),
-        (Properties, "a.b=1\na/b=s3cret\n", "line 2:", "two settings"),
+        (Properties, "a.b=1\na/b=s3cret\n", "line 2:", "has a `/`"),
         (
             Properties,
             "a=\\\n1\nb=C:\\users\\s3cret\n",

@@ -1,7 +1,12 @@
-//! Gives a scalar its type by the core schema of YAML 1.2, except that a number stays text if storing it would change it.
+//! Gives a scalar its type by the core schema of YAML 1.2.
+//!
+//! A variable needs the spelling of a value, and a file needs its type. So a value without quotes is ambiguous if storing it
+//! would change its spelling, or if YAML 1.1 gives it another type.
 
-use saphyr_parser::{Event, ScalarStyle, Tag};
+use granit_parser::{Event, ScalarStyle, Tag};
 use serde_json::{Number, Value};
+
+use super::spelling;
 
 /// What `!!` stands for.
 const CORE_PREFIX: &str = "tag:yaml.org,2002:";
@@ -11,7 +16,7 @@ pub(super) const UNKNOWN_TAG: &str = "this tag is unknown, or does not fit its v
 
 /// Returns a tag as it is usually written, such as `!!str`.
 pub(super) fn tag_name(tag: &Tag) -> String {
-    let name = format!("{}{}", tag.handle, tag.suffix);
+    let name = format!("{}{}", tag.handle(), tag.suffix());
     match name.strip_prefix(CORE_PREFIX) {
         Some(core) => format!("!!{core}"),
         None => name,
@@ -20,43 +25,86 @@ pub(super) fn tag_name(tag: &Tag) -> String {
 
 /// Returns whether a key is `<<`, which merges mappings. In quotes it is an ordinary name.
 pub(super) fn is_merge_key(key: &Event<'_>) -> bool {
-    let Event::Scalar(text, style, _, tag) = key else {
+    let Some(("<<", style)) = key.scalar() else {
         return false;
     };
-    if &**text != "<<" {
-        return false;
-    }
-    match tag.as_deref() {
+    match key.tag() {
         Some(tag) => tag_name(tag) == "!!merge",
-        None => *style == ScalarStyle::Plain,
+        None => matches!(style, ScalarStyle::Plain { .. }),
     }
 }
 
-/// Returns the null, boolean or number that a scalar stands for, or `None` for text.
-pub(super) fn typed(
-    text: &str,
-    style: ScalarStyle,
-    tag: Option<&Tag>,
-) -> Result<Option<Value>, &'static str> {
+/// What a scalar stands for as a value. As a name, it is always its text.
+pub(super) enum Meaning {
+    Text,
+    /// Null, a boolean or a number.
+    Value(Value),
+    /// Says why programs differ, and how to write the value.
+    Ambiguous(&'static Ambiguity),
+}
+
+pub(super) struct Ambiguity {
+    pub(super) problem: &'static str,
+    pub(super) remedy: &'static str,
+}
+
+const BOOLEAN: Ambiguity = Ambiguity {
+    problem: "is a boolean in YAML 1.1, and text in YAML 1.2",
+    remedy: "write `true` or `false`, put it in quotes if it is text",
+};
+const NUMBER: Ambiguity = Ambiguity {
+    problem: "is a number for some programs, and would lose its type or its spelling",
+    remedy: "put it in quotes if it is text, write a number in its plain form such as `420`, `0.5` or `1.0e+30`",
+};
+
+pub(super) fn meaning(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<Meaning, &'static str> {
     let Some(tag) = tag else {
-        if style != ScalarStyle::Plain {
-            return Ok(None);
-        }
-        return Ok(null(text)
-            .or_else(|| boolean(text))
-            .or_else(|| unchanged_number(text)));
+        return Ok(untagged(text, style));
     };
     // A tag asks for the type, so the number may change its form.
     let value = match tag_name(tag).as_str() {
-        "!" | "!!str" => return Ok(None),
-        "!!merge" if text == "<<" => return Ok(None),
+        "!" | "!!str" => return Ok(Meaning::Text),
+        "!!merge" if text == "<<" => return Ok(Meaning::Text),
         "!!null" => null(text),
         "!!bool" => boolean(text),
+        "!!int" if is_old_octal(text) => return Ok(Meaning::Ambiguous(&NUMBER)),
         "!!int" => integer(text).map(Value::Number),
         "!!float" => float(text).map(Value::Number),
         _ => None,
     };
-    value.map(Some).ok_or(UNKNOWN_TAG)
+    value.map(Meaning::Value).ok_or(UNKNOWN_TAG)
+}
+
+/// Returns whether the file has no text for a scalar, as after `name:`.
+pub(super) const fn is_omitted(style: ScalarStyle) -> bool {
+    matches!(style, ScalarStyle::Plain { implicit: true, .. })
+}
+
+fn untagged(text: &str, style: ScalarStyle) -> Meaning {
+    if !matches!(style, ScalarStyle::Plain { .. }) {
+        return Meaning::Text;
+    }
+    if let Some(value) = null(text)
+        .or_else(|| boolean(text))
+        .or_else(|| unchanged_number(text))
+    {
+        return Meaning::Value(value);
+    }
+    if spelling::is_old_boolean(text) {
+        return Meaning::Ambiguous(&BOOLEAN);
+    }
+    if spelling::is_number(text) {
+        return Meaning::Ambiguous(&NUMBER);
+    }
+    Meaning::Text
+}
+
+/// YAML 1.1 reads `0644` as 420, and YAML 1.2 as 644.
+fn is_old_octal(text: &str) -> bool {
+    matches!(
+        text.trim_start_matches(['+', '-']).as_bytes(),
+        [b'0', b'0'..=b'9', ..]
+    )
 }
 
 fn null(text: &str) -> Option<Value> {
@@ -86,11 +134,11 @@ fn float(text: &str) -> Option<Number> {
     Number::from_f64(text.parse().ok()?)
 }
 
-/// Returns a number that Concord writes as `text` again, in JSON or in YAML.
+/// Returns a number that Concord writes as `text` again, and that both versions of YAML read as a number.
 fn unchanged_number(text: &str) -> Option<Value> {
     let number = integer(text).or_else(|| float(text))?;
     let json = number.to_string();
-    if json == text {
+    if json == text && !text.contains('e') {
         return Some(Value::Number(number));
     }
     // The standard library begins to use an exponent one digit earlier than JSON, at 0.00001.

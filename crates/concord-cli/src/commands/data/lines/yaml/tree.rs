@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput, Tag};
+use granit_parser::{ErrorKind, Event, Parser, ScanError, StrInput, Tag};
 use serde::{Serialize, Serializer};
-use serde_json::Value;
 
-use super::scalar;
+use super::scalar::{self, Ambiguity, Meaning};
+use crate::commands::data::lines::cost::bytes_as_json;
 use crate::commands::data::lines::limits::{alias_bytes_max, check_depth};
+use crate::commands::data::lines::settings::refusal;
 
 /// What a name or a value counts beside its text, so that aliases of empty values are limited too.
 const NODE_BYTES: usize = 32;
@@ -24,8 +25,8 @@ pub(super) struct Node {
 }
 
 pub(super) enum Content {
-    /// The text, and the value if that is not the text. A key uses the text, so `80` and `true` are names.
-    Scalar(String, Option<Value>),
+    /// A key uses the text, so `80` and `true` are names.
+    Scalar(String, Meaning),
     List(Vec<Rc<Node>>),
     /// The fields, which have different names.
     Mapping(Vec<Field>),
@@ -40,11 +41,11 @@ pub(super) struct Field {
 impl Node {
     fn new(content: Content) -> Self {
         let bytes: usize = match &content {
-            Content::Scalar(text, _) => text.len(),
+            Content::Scalar(text, _) => bytes_as_json(text.as_bytes()),
             Content::List(items) => items.iter().map(|item| item.bytes).sum(),
             Content::Mapping(fields) => fields
                 .iter()
-                .map(|field| NODE_BYTES + field.name.len() + field.value.bytes)
+                .map(|field| NODE_BYTES + bytes_as_json(field.name.as_bytes()) + field.value.bytes)
                 .sum(),
         };
         let levels = match &content {
@@ -63,8 +64,8 @@ impl Node {
 impl Serialize for Node {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match &self.content {
-            Content::Scalar(text, None) => serializer.serialize_str(text),
-            Content::Scalar(_, Some(value)) => value.serialize(serializer),
+            Content::Scalar(text, Meaning::Text | Meaning::Ambiguous(_)) => serializer.serialize_str(text),
+            Content::Scalar(_, Meaning::Value(value)) => value.serialize(serializer),
             Content::List(items) => serializer.collect_seq(items.iter().map(|item| &**item)),
             Content::Mapping(fields) => {
                 serializer.collect_map(fields.iter().map(|field| (&field.name, &*field.value)))
@@ -83,22 +84,21 @@ pub(super) fn load(text: &str) -> Result<Option<(Rc<Node>, usize)>, String> {
     let mut root = None;
     loop {
         let (event, line) = loader.take()?;
-        if event == Event::StreamEnd {
+        if matches!(event, Event::StreamEnd { .. }) {
             return Ok(root);
         }
-        if !matches!(event, Event::DocumentStart(_)) {
+        if !matches!(event, Event::DocumentStart { .. }) {
             continue;
         }
         let (first, first_line) = loader.take()?;
-        if matches!(&first, Event::Scalar(text, ScalarStyle::Plain, 0, None) if text.is_empty()) {
+        if first.tag().is_none() && first.scalar().is_some_and(|(_, style)| scalar::is_omitted(style)) {
             continue;
         }
         if root.is_some() {
-            return Err(format!(
-                "line {line}: a second document starts here: put each one into a file of its own"
-            ));
+            let remedy = "put each one into a file of its own";
+            return Err(refusal(line, "a second document starts here", remedy));
         }
-        root = Some((loader.node(first, first_line, 0)?, first_line));
+        root = Some((loader.node(&first, first_line, 0, "")?, first_line));
     }
 }
 
@@ -116,40 +116,55 @@ impl<'a> Loader<'a> {
         match self.events.next_event() {
             Some(Ok((event, span))) => Ok((event, span.start.line())),
             Some(Err(error)) => Err(syntax_error(&error)),
-            None => Ok((Event::StreamEnd, 0)),
+            None => Ok((Event::stream_end(), 0)),
         }
     }
 
+    /// Reads a node that is not a name. It is the value of `name`, or within that value.
+    fn value(
+        &mut self,
+        event: &Event<'a>,
+        line: usize,
+        depth: usize,
+        name: &str,
+    ) -> Result<Rc<Node>, String> {
+        let node = self.node(event, line, depth, name)?;
+        if let Content::Scalar(_, Meaning::Ambiguous(Ambiguity { problem, remedy })) = &node.content {
+            return Err(refusal(
+                line,
+                &format!("a value of `{name:.80}` {problem}"),
+                remedy,
+            ));
+        }
+        Ok(node)
+    }
+
     /// Reads the node that starts with an event. `depth` counts the lists and mappings around it.
-    fn node(&mut self, event: Event<'a>, line: usize, depth: usize) -> Result<Rc<Node>, String> {
-        let (anchor, content) = match event {
-            Event::Alias(anchor) => return self.alias(anchor, line, depth),
-            Event::Scalar(text, style, anchor, tag) => {
-                let value = scalar::typed(&text, style, tag.as_deref())
-                    .map_err(|reason| format!("line {line}: {reason}"))?;
-                (anchor, Content::Scalar(text.into_owned(), value))
-            }
-            Event::SequenceStart(anchor, tag) => {
-                check_tag(line, tag.as_deref(), "!!seq")?;
-                check_depth(line, depth + 1)?;
-                (anchor, Content::List(self.items(depth + 1)?))
-            }
-            Event::MappingStart(anchor, tag) => {
-                check_tag(line, tag.as_deref(), "!!map")?;
-                check_depth(line, depth + 1)?;
-                (anchor, Content::Mapping(self.fields(depth + 1)?))
-            }
-            Event::Nothing
-            | Event::StreamStart
-            | Event::StreamEnd
-            | Event::DocumentStart(_)
-            | Event::DocumentEnd
-            | Event::SequenceEnd
-            | Event::MappingEnd => return Err(format!("line {line}: this is not YAML: a value is missing")),
+    fn node(&mut self, event: &Event<'a>, line: usize, depth: usize, name: &str) -> Result<Rc<Node>, String> {
+        if let Some(anchor) = event.alias_id() {
+            return self.alias(anchor, line, depth);
+        }
+        let content = if let Some((text, style)) = event.scalar() {
+            // The parser gives `~` for a scalar that is left out.
+            let text = if scalar::is_omitted(style) { "" } else { text };
+            let meaning = scalar::meaning(text, style, event.tag());
+            Content::Scalar(
+                text.to_owned(),
+                meaning.map_err(|reason| format!("line {line}: {reason}"))?,
+            )
+        } else if matches!(event, Event::SequenceStart { .. }) {
+            check_tag(line, event.tag(), "!!seq")?;
+            check_depth(line, depth + 1)?;
+            Content::List(self.items(depth + 1, name)?)
+        } else if matches!(event, Event::MappingStart { .. }) {
+            check_tag(line, event.tag(), "!!map")?;
+            check_depth(line, depth + 1)?;
+            Content::Mapping(self.fields(depth + 1)?)
+        } else {
+            return Err(format!("line {line}: this is not YAML: a value is missing"));
         };
         let node = Rc::new(Node::new(content));
-        // The parser gives 0 to a node without an anchor.
-        if anchor != 0 {
+        if let Some(anchor) = event.anchor_id() {
             self.anchors.insert(anchor, Rc::clone(&node));
         }
         Ok(node)
@@ -177,14 +192,14 @@ impl<'a> Loader<'a> {
         ))
     }
 
-    fn items(&mut self, depth: usize) -> Result<Vec<Rc<Node>>, String> {
+    fn items(&mut self, depth: usize, name: &str) -> Result<Vec<Rc<Node>>, String> {
         let mut items = Vec::new();
         loop {
             let (event, line) = self.take()?;
-            if event == Event::SequenceEnd {
+            if matches!(event, Event::SequenceEnd { .. }) {
                 return Ok(items);
             }
-            items.push(self.node(event, line, depth)?);
+            items.push(self.value(&event, line, depth, name)?);
         }
     }
 
@@ -193,14 +208,14 @@ impl<'a> Loader<'a> {
         let mut merged: Option<(usize, Rc<Node>)> = None;
         loop {
             let (event, line) = self.take()?;
-            if event == Event::MappingEnd {
+            if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
             let is_merge = scalar::is_merge_key(&event);
-            let key = self.node(event, line, depth)?;
+            let key = self.node(&event, line, depth, "")?;
             let name = name_of(&key).map_err(|reason| format!("line {line}: {reason}"))?;
             let (event, value_line) = self.take()?;
-            let value = self.node(event, value_line, depth)?;
+            let value = self.value(&event, value_line, depth, name)?;
             let earlier = match is_merge {
                 true => merged.replace((line, value)),
                 false => fields.insert(name.to_owned(), (line, value)),
@@ -253,7 +268,7 @@ fn merged_fields(line: usize, value: &Rc<Node>) -> Result<Vec<&Field>, String> {
 
 fn name_of(key: &Node) -> Result<&str, &'static str> {
     match &key.content {
-        Content::Scalar(text, Some(_)) if text.is_empty() => Err("the name before `:` is missing"),
+        Content::Scalar(text, Meaning::Value(_)) if text.is_empty() => Err("the name before `:` is missing"),
         Content::Scalar(text, _) => Ok(text.as_str()),
         Content::List(_) | Content::Mapping(_) => {
             Err("a list or a mapping cannot be a name: put text such as `{{ a }}` in quotes")
@@ -273,18 +288,13 @@ fn check_tag(line: usize, tag: Option<&Tag>, expected: &str) -> Result<(), Strin
 }
 
 fn syntax_error(error: &ScanError) -> String {
-    let reason = match error.info() {
+    let reason = if matches!(error.kind(), ErrorKind::UnexpectedCharacter { .. }) {
         // The parser's message has the first character of the value.
-        info if info.starts_with("unexpected character") => "a value that starts with this sign needs quotes",
-        info if info.ends_with("unknown anchor") => {
-            "this alias has no anchor before it, and a value that starts with `*` needs quotes"
-        }
-        "invalid indentation"
-        | "invalid indentation in flow construct"
-        | "invalid indentation in quoted scalar" => {
-            "invalid indentation: indent each line of a value further than its name, also a closing bracket"
-        }
-        info => info,
+        "a value that starts with this sign needs quotes".to_owned()
+    } else if matches!(error.kind(), ErrorKind::UnknownAnchor { .. }) {
+        "this alias has no anchor before it, and a value that starts with `*` needs quotes".to_owned()
+    } else {
+        error.info()
     };
     let start = error.marker();
     format!(

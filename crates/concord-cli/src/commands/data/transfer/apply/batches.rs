@@ -105,7 +105,7 @@ fn bytes_of(entry: &Entry) -> usize {
 }
 
 /// Returns whether a request was rejected for its own size, not for that of one record.
-fn is_too_large(error: &Error) -> bool {
+pub(in crate::commands::data::transfer) fn is_too_large(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::ValueTooLarge | ErrorKind::BatchTooLarge)
         && steps::position(error).is_none()
 }

@@ -64,7 +64,7 @@ fn ttl_left(entry: &Entry) -> Option<Duration> {
 }
 
 /// Returns the position of the step that has caused an error.
-pub(super) fn position(error: &Error) -> Option<usize> {
+pub(in crate::commands::data::transfer) fn position(error: &Error) -> Option<usize> {
     let position = details_of(error.clone()).get("success")?.as_u64()?;
     usize::try_from(position).ok()
 }
