@@ -7,6 +7,7 @@ import argparse
 import contextlib
 import json
 import os
+import random
 import shutil
 import statistics
 import subprocess
@@ -76,8 +77,8 @@ def identity(file: Path) -> tuple[int, int]:
 
 def seconds_to_file(node: Node, file: Path, settings: Settings, value: str) -> float:
     """Counts from before the put until the file is replaced."""
-    # After a pause, this is a lone change and no part of a burst.
-    time.sleep(0.2)
+    # After a pause, this is a lone change. It comes at any time between two reports of the other prefix's watch.
+    time.sleep(0.2 + random.random() / 4)
     old = identity(file)
     began = time.perf_counter()
     node.data("PUT", "/kv/web%2Fsetting_1", {"value": value})

@@ -83,6 +83,11 @@ pub(super) const PARTS: &[Part] = &[
         "python3 nginx curl jq",
     ),
     part(
+        "whole-files",
+        "system-tests/whole_files_test.py NEW",
+        "python3 haproxy traefik age openssl git",
+    ),
+    part(
         "generated-python",
         "system-tests/clients/generated/run NEW python",
         "python3",
