@@ -66,7 +66,7 @@ async fn read(source: &Source, session: Session) -> Result<Snapshot, CliError> {
 /// Checks the settings, and keeps them in the cache.
 fn of_snapshot(args: &RunArgs, sources: &[String], snapshot: &Snapshot) -> Result<Environment, CliError> {
     setting::check_required(&snapshot.layers)?;
-    let mut environment = Environment::new();
+    let mut checked = Vec::new();
     for (name, variable) in variables::of_settings(setting::of_layers(&snapshot.layers)?)? {
         if name.len() + 1 + variable.value.len() > VARIABLE_BYTES_MAX {
             let message = format!(
@@ -76,8 +76,9 @@ fn of_snapshot(args: &RunArgs, sources: &[String], snapshot: &Snapshot) -> Resul
             );
             return Err(CliError::request("value_too_large", message));
         }
-        environment.insert(name, variable.value.as_ref().to_owned());
+        checked.push((name, variable.value.as_ref().to_owned()));
     }
+    let environment = Environment::from_iter(checked);
     if let Some(path) = &args.cache
         && let Err(error) = cache::store(path, sources, &prefixes_of(args), &environment)
     {

@@ -1,6 +1,5 @@
 //! Turns records into settings, and refuses those that no format can hold.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use concord_kv::{Document, Key, Value};
@@ -108,14 +107,17 @@ pub(super) fn of_layers(layers: &[Layer]) -> Result<Vec<Setting>, CliError> {
 
 /// Leaves out each value that a later prefix replaces with the same name. A mapping that merges is not replaced.
 pub(super) fn without_replaced(settings: Vec<Setting>) -> Vec<Setting> {
-    let last_layers: BTreeMap<&str, usize> = settings
-        .iter()
-        .map(|setting| (setting.name.as_str(), setting.origin.layer))
-        .collect();
-    let stays = |setting: &Setting| {
-        setting.is_merged() || last_layers.get(setting.name.as_str()) == Some(&setting.origin.layer)
-    };
-    let staying: Vec<bool> = settings.iter().map(stays).collect();
+    let mut by_name: Vec<(usize, &Setting)> = settings.iter().enumerate().collect();
+    // The sort is stable, and quick for prefixes that are each in order.
+    by_name.sort_by(|(_, one), (_, other)| one.name.cmp(&other.name));
+    let mut staying = vec![true; settings.len()];
+    for [(position, earlier), (_, later)] in by_name.array_windows() {
+        if earlier.name == later.name
+            && let Some(stays) = staying.get_mut(*position)
+        {
+            *stays = earlier.is_merged();
+        }
+    }
     let marked = settings.into_iter().zip(staying);
     marked
         .filter_map(|(setting, stays)| stays.then_some(setting))

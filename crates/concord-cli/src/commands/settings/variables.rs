@@ -30,6 +30,8 @@ pub(super) struct Variable {
 struct Text {
     /// The key without its prefix.
     name: String,
+    /// The variable that every setting has.
+    capitals: String,
     layer: usize,
     variable: Variable,
 }
@@ -46,8 +48,15 @@ impl Text {
             | Document::Object(_) => document_to_json(value).into(),
         };
         let variable = Variable { key, value };
+        let converted = |c: char| match c.is_ascii_alphanumeric() {
+            true => c.to_ascii_uppercase(),
+            false => '_',
+        };
+        let mut capitals = String::with_capacity(name.len());
+        capitals.extend(name.chars().map(converted));
         Self {
             name,
+            capitals,
             layer,
             variable,
         }
@@ -62,20 +71,23 @@ pub(super) fn of_settings(settings: Vec<Setting>) -> Result<BTreeMap<String, Var
     for setting in others.into_iter().filter(|setting| !setting.is_empty_mapping()) {
         texts.push(Text::new(setting.name, setting.origin, &setting.value));
     }
-    // The settings for each name in capitals, by their layers.
-    let mut groups: BTreeMap<String, BTreeMap<usize, Vec<Text>>> = BTreeMap::new();
-    for text in texts {
-        let layers = groups.entry(capitals_of(&text)?).or_default();
-        layers.entry(text.layer).or_default().push(text);
+    for text in &texts {
+        check_capitals(text)?;
     }
-    let mut all = BTreeMap::new();
-    for (capitals, layers) in groups {
-        let mut spellings = BTreeMap::new();
-        for texts in layers.into_values() {
-            set_spellings(&mut spellings, &capitals, texts)?;
+    texts.sort_by(|one, other| {
+        one.capitals
+            .cmp(&other.capitals)
+            .then(one.layer.cmp(&other.layer))
+    });
+    let mut all = Vec::with_capacity(texts.len());
+    for group in texts.chunk_by(|one, other| one.capitals == other.capitals) {
+        let mut spellings = Vec::new();
+        for of_layer in group.chunk_by(|one, other| one.layer == other.layer) {
+            set_spellings(&mut spellings, of_layer)?;
         }
-        all.extend(spellings);
+        all.append(&mut spellings);
     }
+    let all = BTreeMap::from_iter(all);
     if let Some(variable) = all.values().find(|variable| variable.value.contains('\0')) {
         let reason = "has a NUL character, which a variable cannot hold: store it as Base64";
         return Err(wrong_value(&variable.key, reason));
@@ -92,6 +104,9 @@ fn folders_of(name: &str) -> impl Iterator<Item = &str> {
 fn divided(settings: Vec<Setting>) -> (Vec<Setting>, Vec<Setting>) {
     let unsplit = settings.iter().filter(|setting| setting.is_unsplit_mapping());
     let names: BTreeSet<String> = unsplit.map(|setting| setting.name.clone()).collect();
+    if names.is_empty() {
+        return (Vec::new(), settings);
+    }
     settings.into_iter().partition(|setting| {
         names.contains(&setting.name) || folders_of(&setting.name).any(|folder| names.contains(folder))
     })
@@ -104,6 +119,9 @@ fn check_folders(others: &[Setting], mappings: &[Setting]) -> Result<(), CliErro
         .filter(|setting| !matches!(setting.value, Document::String(_)) && !setting.is_empty_mapping())
         .map(|setting| (setting.name.as_str(), setting))
         .collect();
+    if values.is_empty() {
+        return Ok(());
+    }
     for below in others.iter().chain(mappings) {
         if let Some(folder) = folders_of(&below.name).find_map(|folder| values.get(folder)) {
             return Err(also_folder(&folder.origin.key, &below.origin.key));
@@ -171,62 +189,48 @@ impl Members {
     }
 }
 
-/// Returns the name of a setting in capitals, which every setting has as a variable.
-fn capitals_of(text: &Text) -> Result<String, CliError> {
-    let converted = |c: char| match c.is_ascii_alphanumeric() {
-        true => c.to_ascii_uppercase(),
-        false => '_',
-    };
-    let name: String = text.name.chars().map(converted).collect();
-    if RESERVED_VARIABLES.contains(&name.as_str()) {
-        return Err(refusal(
-            text,
-            &name,
-            "which belongs to the system: rename the key",
-        ));
+fn check_capitals(text: &Text) -> Result<(), CliError> {
+    if RESERVED_VARIABLES.contains(&text.capitals.as_str()) {
+        return Err(refusal(text, "which belongs to the system: rename the key"));
     }
-    if name.starts_with(|c: char| c.is_ascii_digit()) {
-        return Err(refusal(text, &name, "which begins with a digit: rename the key"));
+    if text.capitals.as_bytes().first().is_some_and(u8::is_ascii_digit) {
+        return Err(refusal(text, "which begins with a digit: rename the key"));
     }
-    Ok(name)
+    Ok(())
 }
 
-fn refusal(text: &Text, name: &str, reason: &str) -> CliError {
-    wrong_key(
-        &text.variable.key,
-        &format!("gives the variable {name:.1024}, {reason}"),
-    )
+fn refusal(text: &Text, reason: &str) -> CliError {
+    let reason = format!("gives the variable {:.1024}, {reason}", text.capitals);
+    wrong_key(&text.variable.key, &reason)
 }
 
 /// Applies the settings of one prefix that have the same name in capitals, such as `http_proxy` and `HTTP_PROXY`.
-fn set_spellings(
-    spellings: &mut BTreeMap<String, Variable>,
-    capitals: &str,
-    texts: Vec<Text>,
-) -> Result<(), CliError> {
-    let keeps_name = |text: &Text| text.name.eq_ignore_ascii_case(capitals);
-    let main = texts.iter().find(|text| text.name == capitals);
-    let Some(main) = main.or(texts.first()) else {
+fn set_spellings(spellings: &mut Vec<(String, Variable)>, texts: &[Text]) -> Result<(), CliError> {
+    let is_in_capitals = |text: &Text| text.name == text.capitals;
+    let keeps_name = |text: &Text| text.name.eq_ignore_ascii_case(&text.capitals);
+    let Some(main) = texts.iter().find(|text| is_in_capitals(text)).or(texts.first()) else {
         return Ok(());
     };
-    for other in texts.iter().filter(|text| text.name != main.name) {
-        // One of the two values would reach no variable, or it would be a guess which one the capitals get.
-        if main.name != capitals || !keeps_name(other) {
-            let reason = format!("and so does `{:.1024}`: rename one", main.variable.key);
-            return Err(refusal(other, capitals, &reason));
-        }
+    if !spellings.is_empty() {
+        let own: BTreeSet<&str> = texts.iter().map(|text| text.name.as_str()).collect();
+        spellings.retain(|(name, _)| *name != main.capitals && !own.contains(name.as_str()));
     }
     // A program may read any spelling, so none keeps the value of an earlier prefix.
-    for variable in spellings.values_mut() {
+    for (_, variable) in spellings.iter_mut() {
         variable.clone_from(&main.variable);
     }
-    spellings.insert(capitals.to_owned(), main.variable.clone());
-    spellings.extend(
-        texts
-            .into_iter()
-            .filter(keeps_name)
-            .map(|text| (text.name, text.variable)),
-    );
+    spellings.push((main.capitals.clone(), main.variable.clone()));
+    for text in texts.iter().filter(|text| !is_in_capitals(text)) {
+        let is_kept = keeps_name(text);
+        // One of the two values would reach no variable, or it would be a guess which one the capitals get.
+        if text.name != main.name && !(is_kept && is_in_capitals(main)) {
+            let reason = format!("and so does `{:.1024}`: rename one", main.variable.key);
+            return Err(refusal(text, &reason));
+        }
+        if is_kept {
+            spellings.push((text.name.clone(), text.variable.clone()));
+        }
+    }
     Ok(())
 }
 
