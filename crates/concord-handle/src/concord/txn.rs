@@ -59,14 +59,14 @@ impl Concord {
     ///
     /// # Consistency
     ///
-    /// That of [`Concord::put`]. A transaction that has nothing but reads in [`Transaction::then`], and no idempotency key, is
-    /// a `leader` read instead, which does not go through the log.
+    /// That of [`Concord::put`]. On an embedded handle, a transaction that has nothing but reads in [`Transaction::then`], and
+    /// no idempotency key, is a `leader` read instead, which does not go through the log.
     pub fn txn(&self) -> Write<'_, Transaction> {
         self.draft(Transaction::new())
     }
 
     /// Reads keys and ranges at one revision, with one transaction. Unlike [`Concord::txn`], a remote handle sends it as a
-    /// read, which needs no further request for a write id.
+    /// read: without a write id, which would cost a further request and an entry in the log.
     #[doc(hidden)]
     pub async fn read_together(&self, all: Vec<Keys>) -> Result<Transacted, Error> {
         let gets = all.into_iter().map(|keys| Operation::Get { keys, limit: None });

@@ -10,7 +10,7 @@ use concord_core::command::Command;
 use concord_core::limits::{TXN_KEYS_MAX, TXN_REPLY_BYTES_MAX};
 use concord_core::record::RecordRef;
 use concord_core::reply::{BatchUnit, Rejection, Reply, RequestPart};
-use concord_core::request::{Idempotency, Request};
+use concord_core::request::Request;
 use concord_core::txn::{Keys, Operation, OperationResult, TxnOutcome};
 use concord_core::view::{Direction, ReadView};
 use concord_raft::ReadConsistency;
@@ -49,8 +49,8 @@ impl Gets {
         {
             return None;
         }
-        // A retry with the caller's key must get the first answer, which only the store remembers.
-        if let Some(Idempotency::Key(_)) = request.idempotency {
+        // I21: a retry with an idempotency key or a write id must get the first answer, which only the store remembers.
+        if request.idempotency.is_some() {
             return None;
         }
         let get = |operation: &Operation| {
