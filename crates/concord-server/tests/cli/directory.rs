@@ -1,14 +1,16 @@
 //! `--dir` and `concord console`, against a program that serves no HTTP.
 
+mod backup_folders;
 mod clients;
 mod cluster;
 mod control;
 mod copies;
+mod groups;
 mod manual;
 mod mistakes;
 mod openers;
+mod refused_starts;
 mod rules;
-mod safeguards;
 mod scripts;
 mod serve;
 mod server;
