@@ -291,7 +291,7 @@ fn syntax_error(error: &ScanError) -> String {
     let reason = if matches!(error.kind(), ErrorKind::UnexpectedCharacter { .. }) {
         // The parser's message has the first character of the value.
         "a value that starts with this sign needs quotes".to_owned()
-    } else if matches!(error.kind(), ErrorKind::UnknownAnchor { .. }) {
+    } else if matches!(error.kind(), ErrorKind::UnknownAnchor) {
         "this alias has no anchor before it, and a value that starts with `*` needs quotes".to_owned()
     } else {
         error.info()
