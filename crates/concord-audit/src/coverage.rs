@@ -91,6 +91,21 @@ fn text(filter: &Filter, ended: Option<u64>) -> String {
         ),
         None => "allowed reads are not recorded: audit.log_reads does not cover this search".to_owned(),
     };
+    marked(filter, cause)
+}
+
+/// Returns the warning for a period that starts before the first log of a cluster, which `began` later than the cluster.
+#[doc(hidden)]
+pub fn late_log_warning(filter: &Filter, began: u64) -> Option<String> {
+    let cause = format!(
+        "allowed reads were not recorded before {}, when the audit log of the cluster begins",
+        time::text(began)
+    );
+    filter.may_select_allowed_reads().then(|| marked(filter, cause))
+}
+
+/// Makes a search fail if it selects only such reads.
+fn marked(filter: &Filter, cause: String) -> String {
     if filter.is_about_reads() {
         return format!("{SELECTED_READS}: {cause}");
     }

@@ -53,7 +53,7 @@ mod writer;
 use concord_core::calendar as time;
 
 pub use self::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
-pub use self::coverage::is_read_warning;
+pub use self::coverage::{is_read_warning, late_log_warning};
 pub use self::doubts::is_key_warning;
 pub use self::event::{AdminRequest, Audited, Facts, PolicyRequest, revision_of};
 pub use self::filter::Filter;

@@ -269,6 +269,12 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Returns a time by which the cluster of this node was formed, if its id states one.
+    #[doc(hidden)]
+    pub fn formed_by(&self) -> Option<concord_core::ids::Timestamp> {
+        Lineage::of(self.cluster_id?).formed_by()
+    }
+
     /// Shows the cluster of this node as [`OtherCluster`] shows another one.
     #[doc(hidden)]
     pub fn describe_cluster(&self) -> String {

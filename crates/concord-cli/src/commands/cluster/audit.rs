@@ -193,7 +193,7 @@ impl Omissions {
         }
         let message = match (self.gap, self.reads, self.unknown_keys) {
             (Some(gap), _, _) => format!(
-                "the audit log has a gap in this period: {gap}. Restore its files if you have a copy, or choose a period \
+                "the audit log has a gap in this period: {gap}. Search a copy of its files with --dir, or choose a period \
                  without the gap with --from and --to"
             ),
             (None, Some(warning), _) => format!(

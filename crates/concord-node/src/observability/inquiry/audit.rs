@@ -165,6 +165,9 @@ pub async fn page(
         let message = "this node has no audit log, and no other member has one";
         return Err(Error::new(ErrorKind::Unsupported, message));
     }
+    if checks_period && let Some(warning) = late_log_warning(node, filter) {
+        warnings.push((node.running().node_id(), warning));
+    }
     if checks_period && let Some(warning) = roster::warning(&lost, &node.service().audit().period_of(filter))
     {
         warnings.insert(0, warning);
@@ -181,10 +184,16 @@ pub async fn page(
     })
 }
 
-/// Returns a warning if a search of only this node's log needs a log that it has lost.
+/// Returns a warning if a search of only this node's log needs a log that it has lost, or a time before the first log.
 pub fn own_warning(node: &LocalNode, filter: &Filter) -> Option<String> {
     let period = node.service().audit().period_of(filter);
-    roster::warning(&own_lost_logs(node), &period).map(|(_, warning)| warning)
+    let lost = roster::warning(&own_lost_logs(node), &period).map(|(_, warning)| warning);
+    lost.or_else(|| late_log_warning(node, filter))
+}
+
+fn late_log_warning(node: &LocalNode, filter: &Filter) -> Option<String> {
+    let began = roster::late_beginning(node, &node.service().audit().period_of(filter))?;
+    concord_audit::late_log_warning(filter, began)
 }
 
 /// Returns the earlier logs of this node. It knows of them before the roster does.

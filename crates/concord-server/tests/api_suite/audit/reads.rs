@@ -394,3 +394,57 @@ async fn a_search_lists_the_readers_of_a_secret_and_marks_the_possible_ones() {
     drop(watcher);
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_search_names_the_times_in_which_the_audit_log_was_off() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut audit = AuditConfig::new();
+    audit.log_reads = true;
+    let off = || Concord::open(Config::at(dir.path()).declared());
+    let on = || Concord::open(Config::at(dir.path()).declared().audit(audit.clone()));
+    let warnings = async |db: &Concord| {
+        db.audit()
+            .query()
+            .operation("get")
+            .await
+            .unwrap()
+            .warnings
+            .join("; ")
+    };
+    let await_entries = async |db: &Concord, count: usize| {
+        let entries = || {
+            db.service()
+                .node()
+                .published()
+                .view
+                .policy_list(b"Al", None, 9)
+                .len()
+        };
+        let has_them = async || (entries() == count).then_some(());
+        crate::api_suite::patience::eventually("the list of logs", has_them).await;
+    };
+
+    let db = off().await.unwrap();
+    db.put("k", "v").await.unwrap();
+    // The id of a cluster has its time in tenths of a second.
+    let formed = std::time::Instant::now();
+    let is_later = async || (formed.elapsed().as_millis() > 200).then_some(());
+    crate::api_suite::patience::eventually("a later time", is_later).await;
+    db.shutdown().await.unwrap();
+    let db = on().await.unwrap();
+    await_entries(&db, 1).await;
+    let found = warnings(&db).await;
+    assert!(
+        found.contains("when the audit log of the cluster begins"),
+        "{found}"
+    );
+    db.shutdown().await.unwrap();
+
+    let db = off().await.unwrap();
+    await_entries(&db, 2).await;
+    db.shutdown().await.unwrap();
+    let db = on().await.unwrap();
+    let found = warnings(&db).await;
+    assert!(found.contains("had it turned off"), "{found}");
+    db.shutdown().await.unwrap();
+}

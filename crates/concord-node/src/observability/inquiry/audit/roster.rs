@@ -3,6 +3,7 @@
 //! ```text
 //!   a member with a log   enters it, and ends the entries of its earlier logs
 //!   any such member       ends the entries of removed members, and enters the directory of a member without an entry
+//!   a member whose log is off   enters a log that does not exist, which is lost when its real log returns
 //! ```
 //!
 //! The entries are records beside the policy, which every release keeps. Each is wholly in its key, so two nodes that write
@@ -239,6 +240,16 @@ pub(super) fn lost_logs(node: &LocalNode) -> Vec<LostLog> {
     Present::of(node).lost(&roster)
 }
 
+/// Returns when the first log began, if the cluster has served before that, and a period reaches into that time.
+pub(super) fn late_beginning(node: &LocalNode, period: &RangeInclusive<u64>) -> Option<u64> {
+    let consensus = node.service().node();
+    let formed = consensus.status().formed_by()?.get().saturating_mul(1_000);
+    let roster = stored(&consensus.published().view);
+    let settled = Present::of(node).settle(&roster);
+    let began = settled.iter().map(|entry| entry.since).min()?;
+    (formed.max(*period.start()) < began && formed <= *period.end()).then_some(began)
+}
+
 /// Returns the warning about the logs that a period needs, with the node of the last one. Its words mark a gap.
 pub(super) fn warning(lost: &[LostLog], period: &RangeInclusive<u64>) -> Option<(NodeId, String)> {
     let needed = lost
@@ -251,8 +262,8 @@ pub(super) fn warning(lost: &[LostLog], period: &RangeInclusive<u64>) -> Option<
         count => format!(", and so are those of {}", counted(count, "other node")),
     };
     let text = format!(
-        "the lines of node {} up to {} are missing, because it was removed or has lost its log{others}. A search with \
-         --from {} does not need them",
+        "the lines of node {} up to {} are missing, because it was removed, has lost its log or had it turned off{others}. \
+         A search with --from {} does not need them",
         last.node,
         calendar::text(last.until),
         calendar::text(last.until.saturating_add(1)),
@@ -261,9 +272,13 @@ pub(super) fn warning(lost: &[LostLog], period: &RangeInclusive<u64>) -> Option<
 }
 
 /// Returns the edits that settle the roster of a view. Additions come first, so that a part of them loses nothing.
-fn edits(node: &LocalNode, view: &ReadView, remembered: &Roster) -> Vec<Edit> {
+fn edits(node: &LocalNode, view: &ReadView, remembered: &Roster, log: Option<LogIdentity>) -> Vec<Edit> {
     let before = stored(view);
-    let after = Present::of(node).settle(&before.union(remembered).copied().collect());
+    let present = Present {
+        log,
+        ..Present::of(node)
+    };
+    let after = present.settle(&before.union(remembered).copied().collect());
     let edit = |entry: &Entry, record: Option<Bytes>| Edit {
         key: entry.key(),
         record,
@@ -276,14 +291,24 @@ fn edits(node: &LocalNode, view: &ReadView, remembered: &Roster) -> Vec<Edit> {
 
 /// Writes what this node knows and the roster lacks.
 async fn update(node: &LocalNode, remembered: &Roster, timeout: Duration) -> Result<(), Error> {
+    update_with(node, remembered, node.service().audit().identity(), timeout).await
+}
+
+/// Does the same for a node with this log.
+async fn update_with(
+    node: &LocalNode,
+    remembered: &Roster,
+    log: Option<LogIdentity>,
+    timeout: Duration,
+) -> Result<(), Error> {
     let service = node.service();
-    if edits(node, &service.node().published().view, remembered).is_empty() {
+    if edits(node, &service.node().published().view, remembered, log).is_empty() {
         return Ok(());
     }
     // A node that is behind would take new members for removed ones.
     let deadline = Instant::now() + timeout;
     let latest = service.node().read(ReadConsistency::Leader, deadline).await?;
-    let due = edits(node, &latest.view, remembered);
+    let due = edits(node, &latest.view, remembered, log);
     drop(latest);
     for some in due.chunks(EDITS_AT_ONCE) {
         service.note_beside_the_policy(some.to_vec(), timeout).await?;
@@ -298,13 +323,16 @@ pub(super) async fn update_for_search(node: &LocalNode) {
     }
 }
 
-/// Keeps the roster until the node stops, if it has an audit log.
+/// Keeps the roster until the node stops, if it has an audit log. If it has had one, enters the time without it.
 pub(in crate::observability::inquiry) fn spawn(node: &LocalNode) {
-    if !node.service().audit().is_on() {
+    let task = if node.service().audit().is_on() {
+        run(node.downgrade()).boxed()
+    } else if has_had_log(node) {
+        enter_absent_log(node.downgrade()).boxed()
+    } else {
         return;
-    }
+    };
     let mut stopped = node.service().node().stopped();
-    let task = run(node.downgrade()).boxed();
     spawn_alone(async move {
         tokio::select! {
             biased;
@@ -312,6 +340,31 @@ pub(in crate::observability::inquiry) fn spawn(node: &LocalNode) {
             () = task => {}
         }
     });
+}
+
+fn has_had_log(node: &LocalNode) -> bool {
+    let own = node.running().node_id().get();
+    let is_own_log = |entry: &Entry| entry.node == own && matches!(entry.source, Source::Log(_));
+    let consensus = node.service().node();
+    !consensus.only_reads() && stored(&consensus.published().view).iter().any(is_own_log)
+}
+
+/// Enters a log that begins now, and that no search will find.
+async fn enter_absent_log(weak: WeakNode) {
+    let now = OsClock.now().get().saturating_mul(1_000);
+    let absent = LogIdentity {
+        name: now.into(),
+        began: now,
+        opened: now,
+    };
+    while let Some(node) = weak.upgrade() {
+        match update_with(&node, &Roster::new(), Some(absent), TIMEOUT).await {
+            Ok(()) => return,
+            Err(error) => tracing::debug!(%error, "cannot record that the audit log is off, trying again"),
+        }
+        drop(node);
+        tokio::time::sleep(FIRST_LOOK).await;
+    }
 }
 
 async fn run(weak: WeakNode) {
@@ -386,6 +439,12 @@ mod tests {
     fn a_removed_member_and_a_new_log_are_gaps() {
         assert_eq!(lost(&at(300, 1, 0xA, &[(1, 10)]), &joined()), [(2, 200, 300)]);
         assert_eq!(lost(&at(300, 2, 0xC, BOTH), &joined()), [(2, 200, 300)]);
+    }
+
+    #[test]
+    fn a_time_in_which_the_log_was_off_is_a_gap() {
+        let off = at(300, 2, 300, BOTH).settle(&joined());
+        assert_eq!(lost(&at(400, 2, 0xB, BOTH), &off), [(2, 300, 400)]);
     }
 
     #[test]
