@@ -117,7 +117,9 @@ fn clients() -> Vec<(&'static str, Case)> {
             worker.stop().await
         }
         "change settings" {
-            let revisions = Some(Some(1_000_000 + run.root.revision().get()));
+            // A change of the settings creates no revision, so each run counts on from the last one.
+            let kept = run.root.settings().await?.compaction.keep_revisions;
+            let revisions = Some(Some(kept.unwrap_or(1_000_000) + 1));
             let compaction = ChangeCompaction { revisions, ..ChangeCompaction::default() };
             let request = ChangeSettings { value_bytes_max: None, compaction, idempotency_key: None };
             run.begin().await.administer(request).await

@@ -86,9 +86,10 @@ pub(crate) async fn an_index_names_the_records_that_it_cannot_have(db: &Concord,
     let ids = |range: std::ops::Range<u32>| json!({"ids": Vec::from_iter(range)});
     db.put_many([("a", ids(0..2)), ("b", ids(1..3))]).await.unwrap();
     let ensure = || other.ensure_index("ids", "$.ids[*]").unique();
-    for _ in 0..2 {
-        let failed = refusal(ensure().await);
+    for is_first in [true, false] {
+        let failed = ensure().await.unwrap_err();
         assert_eq!(failed.code(), "unique_violation");
+        assert!(failed.may_have_written() || !is_first, "the failed index stays");
         assert!(failed.message().contains("b repeats a value of a"), "{failed}");
     }
     db.delete("b").await.unwrap();
@@ -136,7 +137,11 @@ async fn errors_of_indexes_name_only_keys_that_the_caller_may_read() {
     let admin = Permissions::of(&[Permission::Admin]);
     let token = db.create_token().permissions(admin).await.unwrap();
     let admin = db.as_principal(token.secret.expose());
-    let failed = refusal(admin.ensure_index("same", "has(value.mail)").unique().await);
+    let failed = admin
+        .ensure_index("same", "has(value.mail)")
+        .unique()
+        .await
+        .unwrap_err();
     assert_eq!(failed.code(), "unique_violation");
     let seen = format!("{failed:?} {:?}", admin.indexes().await.unwrap());
     assert!(!seen.contains("secret") && !seen.contains("own:"), "{seen}");
