@@ -10,6 +10,7 @@ import threading
 
 import pytest
 from processes import PATIENCE, Node, background, kill_program, wait_for
+from relay import rejection
 
 import concord_kv
 from concord_kv import aio
