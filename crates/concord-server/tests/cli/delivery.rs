@@ -290,6 +290,24 @@ async fn large_files_and_values_are_read_or_refused_with_little_memory() {
         let output = capped(&format!("import {name} --dry-run"));
         assert!(matches!(output.status.code(), Some(0 | 4)), "{name}: {output:?}");
     }
+    setup.write("large", &format!("{}\n", "x".repeat(1_023)).repeat(15 << 10));
+    setup.write("small", "a\n");
+    for key in ["files/a", "files/b"] {
+        setup.ok(&format!("put {key} --file large --timeout 60s"));
+    }
+    for (line, exits) in [
+        ("import large --to-prefix new/", [0, 4].as_slice()),
+        ("diff now large --prefix new/ --to-prefix ''", [0, 4].as_slice()),
+        ("diff now small --prefix files/ --to-prefix ''", [1].as_slice()),
+        (
+            "import small --to-prefix files/ --prune --dry-run",
+            [0].as_slice(),
+        ),
+    ] {
+        let output = capped(&format!("{line} --format file"));
+        let is_expected = output.status.code().is_some_and(|exit| exits.contains(&exit));
+        assert!(is_expected, "{line}: {output:?}");
+    }
     setup.write("list", &format!("[{}0]", r#"{"a":1},"#.repeat(400_000)));
     setup.ok("put app/list --json --file list --timeout 60s");
     for (line, exit) in [

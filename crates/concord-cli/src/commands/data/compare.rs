@@ -17,14 +17,15 @@ use concord_core::value::ValueFormat;
 use concord_core::wire_structs;
 use concord_http::json::PutRecord;
 use concord_kv::lease::LeaseId;
-use concord_kv::read::Page;
+use concord_kv::read::{Page, Scan};
 use concord_kv::{Error, Record, Value};
 use concord_remote::api::ValueBody;
 use futures::stream::LocalBoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
 pub(super) use self::sort::Sorter;
-use super::lines::{Lines, Records, Selection};
+use super::lines::{Lines, Records, Selection, lacks_room_for_pages};
+use crate::args::{InputArgs, InputFormat};
 use crate::error::CliError;
 
 /// What is compared of a record.
@@ -78,6 +79,16 @@ impl From<PutRecord> for Entry {
             ttl: record.ttl,
             expires_at_ms: None,
         }
+    }
+}
+
+/// Limits the pages of a scan for an input. A node has no option for the bytes of a page, so with little memory whole files
+/// come one by one. That would be too slow for records, which can be millions.
+pub(super) fn paged_for<'a>(scan: Scan<'a>, input: &InputArgs) -> Scan<'a> {
+    if input.format == Some(InputFormat::File) && lacks_room_for_pages() {
+        scan.limit(1)
+    } else {
+        scan
     }
 }
 

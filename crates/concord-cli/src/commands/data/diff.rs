@@ -155,7 +155,8 @@ impl<'a> Side<'a> {
                 let prefix = rights::readable(db, &keys.from, args.partial).await?;
                 let retry = Retry::per_request(db);
                 let revision = retry.send(|| options::revision_at(db, revision, at)).await?;
-                compare::of_scan(retry.pages(db.scan().prefix(&prefix), revision), keys)
+                let scan = compare::paged_for(db.scan().prefix(&prefix), &args.read);
+                compare::of_scan(retry.pages(scan, revision), keys)
             }
         };
         let with_leases = args.with_leases;

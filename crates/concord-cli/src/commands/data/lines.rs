@@ -31,7 +31,7 @@ use self::blank::Blank;
 use self::deadline::Deadline;
 use self::foreign::Other;
 pub(crate) use self::foreign::record_of;
-pub(crate) use self::limits::available_bytes;
+pub(crate) use self::limits::{available_bytes, lacks_room_for_pages};
 pub(crate) use self::selection::Selection;
 pub(crate) use self::settings::{TreeKey, is_one_segment};
 pub(crate) use self::source::Records;
@@ -40,6 +40,9 @@ use crate::error::CliError;
 use concord_http::json::PutRecord;
 use concord_kv::Error;
 use concord_remote::http::ClientError;
+
+/// The room in a record for all but its key and its value. Without it, the buffer of a large value would double.
+const OTHER_FIELDS_BYTES: usize = 96;
 
 /// An input as UTF-8, which is not checked yet.
 type Text = BufReader<TextReader<Box<dyn Read>>>;
@@ -357,7 +360,8 @@ fn own(line: &Line<'_>) -> Result<String, String> {
         (Some(_), Some(_)) => return Err("`key` cannot be combined with `key_base64`".to_owned()),
     };
     let value = line.value.ok_or("`value` is missing")?;
-    let mut record = format!("{{\"{name}\":{key},\"value\":{value}");
+    let mut record = String::with_capacity(key.get().len() + value.get().len() + OTHER_FIELDS_BYTES);
+    record.extend(["{\"", name, "\":", key.get(), ",\"value\":", value.get()]);
     let mut add = |name: &str, value: &str| {
         // Writing to a string cannot fail.
         let _ = write!(record, ",\"{name}\":{value}");

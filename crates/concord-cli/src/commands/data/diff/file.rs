@@ -15,6 +15,8 @@ use crate::output::records::bytes_text;
 const CONTEXT_LINES: usize = 3;
 /// The most lines of a file that are compared. Each takes memory, however short it is.
 const LINES_MAX: usize = 500_000;
+/// A long line is escaped in pieces, because escapes can multiply its size.
+const PIECE_BYTES: usize = 64 << 10;
 /// After this time, the result may show unchanged lines as changed too.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -75,7 +77,13 @@ fn span(group: &[DiffOp], range_of: fn(&DiffOp) -> Range<usize>) -> String {
 
 /// A review often goes through a pipe into a log, so control characters are escaped there too.
 fn print_line(out: &mut Out, tag: ChangeTag, line: &str) -> Result<(), CliError> {
-    out.bytes(format!("{tag}{}", shown_in_lines(line)).as_bytes())?;
+    out.bytes(tag.to_string().as_bytes())?;
+    let mut rest = line;
+    while !rest.is_empty() {
+        let (piece, after) = rest.split_at(rest.floor_char_boundary(PIECE_BYTES));
+        out.bytes(shown_in_lines(piece).as_bytes())?;
+        rest = after;
+    }
     if !line.ends_with('\n') {
         out.line("\n\\ No newline at end of file")?;
     }

@@ -16,6 +16,9 @@ use crate::os::{data_addresses_bytes, limits_addresses};
 pub(super) const WHOLE_BYTES_MAX: usize = 8 << 20;
 /// The memory of the program without its input.
 const PROGRAM_BYTES: usize = 16 << 20;
+/// A page of large values has up to 32 MiB. With the blocks that its buffer has outgrown, it takes four times as much,
+/// and a comparison can have a page on each side.
+const PAGES_MEMORY_BYTES_MIN: usize = 384 << 20;
 
 static MEMORY_BYTES: LazyLock<usize> = LazyLock::new(|| {
     let least = usable_memory_bytes()
@@ -64,9 +67,19 @@ pub(super) fn check_record(what: &str, line: usize, bytes: usize) -> Result<(), 
     Err(CliError::request("value_too_large", message))
 }
 
-/// Rejects whole files whose records together are larger than one record may be. `last` is the file that was added last.
+/// Returns whether a limit on addresses may leave no room for a full page of a scan, beside the input.
+pub(crate) fn lacks_room_for_pages() -> bool {
+    limits_addresses() && *MEMORY_BYTES < PAGES_MEMORY_BYTES_MIN
+}
+
+/// Rejects whole files whose records together are too large. `last` is the file that was added last.
 pub(super) fn check_files(last: &Path, bytes: usize) -> Result<(), CliError> {
-    let bytes_max = *RECORD_BYTES_MAX;
+    // Unlike a record, the files stay in memory, and their stored values arrive in a buffer that doubles.
+    let bytes_max = if limits_addresses() {
+        BODY_BYTES_MAX.min(*MEMORY_BYTES / 16)
+    } else {
+        *RECORD_BYTES_MAX
+    };
     if bytes <= bytes_max {
         return Ok(());
     }

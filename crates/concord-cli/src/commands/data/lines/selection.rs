@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::OTHER_FIELDS_BYTES;
 use super::foreign::key_field;
 
 /// The default selects all keys, and leaves them as they are.
@@ -47,6 +48,10 @@ impl Selection {
         let (name, text) = key_field(&key);
         let text = to_raw_value(&text).map_err(failed)?;
         fields.insert(name, &text);
-        serde_json::to_string(&fields).map(Some).map_err(failed)
+        let mut renamed = Vec::with_capacity(record.len() + text.get().len() + OTHER_FIELDS_BYTES);
+        serde_json::to_writer(&mut renamed, &fields).map_err(failed)?;
+        String::from_utf8(renamed)
+            .map(Some)
+            .map_err(|error| error.to_string())
     }
 }

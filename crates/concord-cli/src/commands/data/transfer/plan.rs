@@ -280,6 +280,7 @@ impl<'a> Planner<'a> {
             Some(end) if !has_other_keys => db.scan().between(range.start(), end),
             Some(_) | None => db.scan(),
         };
+        let scan = compare::paged_for(scan, &self.args.read);
         compare::of_scan(Retry::per_request(db).pages(scan, None), Selection::default())
     }
 
