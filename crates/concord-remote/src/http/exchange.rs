@@ -106,6 +106,8 @@ fn take(received: &mut BytesMut) -> Result<Option<(u32, Delivery)>, &'static str
     let head = FrameHead::read(head).filter(|head| head.length <= ANSWER_BYTES_MAX);
     let head = head.ok_or("a frame is malformed or too large")?;
     if received.len() < FRAME_HEAD_BYTES + head.length {
+        // A buffer that grows with each chunk would double, which a command with little memory cannot afford.
+        received.reserve(FRAME_HEAD_BYTES + head.length - received.len());
         return Ok(None);
     }
     received.advance(FRAME_HEAD_BYTES);
