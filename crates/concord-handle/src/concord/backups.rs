@@ -199,7 +199,7 @@ impl Backups<'_> {
     /// two restores run at once, the later one wins.
     ///
     /// The current leases stay with their keys, so locks keep their holders. Leases that have ended do not return, and
-    /// sequences do not go back. [`RestoredPolicy`] says which tokens stay.
+    /// sequences do not go back. [`RestoredPolicy`](crate::backup::RestoredPolicy) says which tokens stay.
     ///
     /// # Errors
     ///
