@@ -103,7 +103,7 @@ impl AuditConfig {
     /// Lowers the default sizes, so that the log takes at most a quarter of the disk that it shares with the store.
     #[doc(hidden)]
     pub fn fit_to_disk(&mut self, disk_bytes: u64) {
-        // Whoever blocks requests for the sake of the log values its lines above the service.
+        // With `block`, the operator has put a complete log before the service.
         if self.on_failure == AuditFailure::Block || self.retention_bytes != limits::AUDIT_RETENTION_BYTES {
             return;
         }
