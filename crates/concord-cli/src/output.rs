@@ -4,6 +4,7 @@ pub(crate) mod progress;
 pub(crate) mod records;
 mod sorted;
 
+use std::borrow::Cow;
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 use std::sync::OnceLock;
 
@@ -75,9 +76,18 @@ impl Out {
 
     /// Prints indented JSON while it is made, because that text can be a hundred times as large as its document.
     pub(crate) fn indented(&mut self, value: &impl Serialize) -> Result<(), CliError> {
-        let mut writer = Escaping(&mut self.writer);
-        serde_json::to_writer_pretty(&mut writer, value).map_err(|error| output_error(error.into()))?;
+        let escape: Escape = |text| shown_in_lines(text).into();
+        let writer = Escaping(&mut self.writer, is_watched().then_some(escape));
+        serde_json::to_writer_pretty(writer, value).map_err(|error| output_error(error.into()))?;
         self.bytes(b"\n")
+    }
+
+    /// Prints JSON while it is made, because escapes can make a text six times as large. It ends no line. Outside of the
+    /// format JSON, characters that would control a terminal are always escaped.
+    pub(crate) fn large_json(&mut self, value: &impl Serialize) -> Result<(), CliError> {
+        let escape = (is_watched() || !self.is_json()).then_some(shown_in_json as Escape);
+        serde_json::to_writer(Escaping(&mut self.writer, escape), value)
+            .map_err(|error| output_error(error.into()))
     }
 
     /// Prints an answer as JSON or as one line of text, by the output format.
@@ -147,16 +157,18 @@ impl Out {
     }
 }
 
-/// On a terminal, escapes the characters that would control it. Each write must have whole characters.
-struct Escaping<'a>(&'a mut BufWriter<Stdout>);
+type Escape = fn(&str) -> Cow<'_, str>;
+
+/// Escapes the characters that would control a terminal, if it has a function for that. Each write must have whole characters.
+struct Escaping<'a>(&'a mut BufWriter<Stdout>, Option<Escape>);
 
 impl Write for Escaping<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match is_watched() {
-            true => self
+        match self.1 {
+            Some(escape) => self
                 .0
-                .write_all(shown_in_lines(&String::from_utf8_lossy(bytes)).as_bytes())?,
-            false => self.0.write_all(bytes)?,
+                .write_all(escape(&String::from_utf8_lossy(bytes)).as_bytes())?,
+            None => self.0.write_all(bytes)?,
         }
         Ok(bytes.len())
     }

@@ -300,6 +300,10 @@ async fn large_files_and_values_are_read_or_refused_with_little_memory() {
         ("diff now large --prefix new/ --to-prefix ''", [0, 4].as_slice()),
         ("diff now small --prefix files/ --to-prefix ''", [1].as_slice()),
         (
+            "diff now small --prefix files/ --to-prefix '' --output json",
+            [1].as_slice(),
+        ),
+        (
             "import small --to-prefix files/ --prune --dry-run",
             [0].as_slice(),
         ),

@@ -25,7 +25,7 @@ use crate::args::{ClientArgs, DiffArgs, InputArgs, InputFormat, TlsArgs};
 use crate::commands::files::context;
 use crate::commands::options;
 use crate::error::CliError;
-use crate::escape::{shown, shown_in_json};
+use crate::escape::shown;
 use crate::input::name_of;
 use crate::output::Out;
 use crate::output::records::bytes_text;
@@ -206,19 +206,20 @@ async fn print_all(out: &mut Out, pairs: &mut Pairs<'_>, args: &DiffArgs) -> Res
         *count += 1;
         if out.is_json() {
             let [old, new] = [old, new].map(|entry| entry.filter(|_| !keys_only).map(Content::new));
-            out.body(&Difference {
+            out.large_json(&Difference {
                 change,
                 key: KeyBody::new(key),
-                old,
                 new,
+                old,
             })?;
+            out.bytes(b"\n")?;
         } else if keys_only {
             out.line(format!("{mark} {}", shown(&bytes_text(key))))?;
         } else if has_whole_files(args) {
             file::print(out, old, new)?;
         } else {
-            old.map(|old| out.line(line('-', old))).transpose()?;
-            new.map(|new| out.line(line('+', new))).transpose()?;
+            old.map(|old| print_line(out, '-', old)).transpose()?;
+            new.map(|new| print_line(out, '+', new)).transpose()?;
         }
     }
     let count = added + changed + removed;
@@ -228,15 +229,11 @@ async fn print_all(out: &mut Out, pairs: &mut Pairs<'_>, args: &DiffArgs) -> Res
     out.flush().map(|()| count)
 }
 
-/// Returns the mark and the key, the value as JSON, and what else is compared. Tabs separate these three.
-fn line(mark: char, entry: &Entry) -> String {
-    let value = serde_json::to_string(&ValueBody::new(&entry.value)).unwrap_or_default();
-    let key = shown(&bytes_text(&entry.key));
-    format!(
-        "{mark} {key}\t{}\t{}",
-        shown_in_json(&value),
-        format_and_lifetime(entry)
-    )
+/// Prints the mark and the key, the value as JSON, and what else is compared. Tabs separate these three.
+fn print_line(out: &mut Out, mark: char, entry: &Entry) -> Result<(), CliError> {
+    out.bytes(format!("{mark} {}\t", shown(&bytes_text(&entry.key))).as_bytes())?;
+    out.large_json(&ValueBody::new(&entry.value))?;
+    out.line(format!("\t{}", format_and_lifetime(entry)))
 }
 
 fn format_and_lifetime(entry: &Entry) -> String {
@@ -248,24 +245,25 @@ fn format_and_lifetime(entry: &Entry) -> String {
     format!("{}{lifetime}", entry.value.format().name())
 }
 
+/// The fields are in alphabetical order, as in every answer.
 #[derive(Serialize)]
 struct Difference<'a> {
     change: &'static str,
     #[serde(flatten)]
     key: KeyBody<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    old: Option<Content<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     new: Option<Content<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old: Option<Content<'a>>,
 }
 
 #[derive(Serialize)]
 struct Content<'a> {
-    value: ValueBody<'a>,
-    format: Format,
     expires: bool,
+    format: Format,
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<u64>,
+    value: ValueBody<'a>,
 }
 
 impl<'a> Content<'a> {
