@@ -121,6 +121,7 @@ pub mod settings;
 mod state;
 pub mod store;
 pub mod subscription;
+pub mod tenant_rows;
 pub mod trace;
 pub mod tree;
 pub mod txn;
