@@ -1,4 +1,4 @@
-"""Each option for Redis gets the answer of its row in docs/reference/redis-options.md."""
+"""Each option for Redis gets the answer of its row in docs/reference/celery.md."""
 
 import inspect
 import re
@@ -21,7 +21,7 @@ from concord_kv import _redis_options
 from concord_kv.django import _configuration
 from concord_kv.django.cache import Cache, _open
 
-PAGE = Path(__file__).parents[2] / "docs/reference/redis-options.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/celery.md"
 ROWS = re.findall(r"^\| (\w+) \| (`.*?) \| (obeyed|no effect|refused) \|", PAGE.read_text(), re.MULTILINE)
 TABLE = [(where, name, answer) for where, names, answer in ROWS for name in re.findall(r"`(\w+)`", names)]
 VALUES = {

@@ -1,4 +1,4 @@
-"""What the adapters do with the settings that an application has for Redis. docs/reference/redis-options.md lists them.
+"""What the adapters do with the settings that an application has for Redis. docs/reference/celery.md lists them.
 
 Each is obeyed, or named once as having no effect. One that separates or protects, and cannot be obeyed, is refused.
 """

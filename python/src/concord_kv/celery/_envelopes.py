@@ -1,4 +1,4 @@
-"""The stored form of a message. docs/reference/celery-rules.md describes it."""
+"""The stored form of a message. docs/reference/celery.md describes it."""
 
 import base64
 from datetime import datetime, timezone

@@ -1,4 +1,4 @@
-"""The settings of the broker and the result backend. docs/reference/redis-options.md lists them."""
+"""The settings of the broker and the result backend. docs/reference/celery.md lists them."""
 
 from typing import Any
 

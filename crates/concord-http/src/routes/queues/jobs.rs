@@ -53,7 +53,7 @@ pub struct TaskBody {
     pub id: String,
 }
 
-/// The parts of a message that name its task. `docs/reference/celery-rules.md` describes the format.
+/// The parts of a message that name its task. `docs/reference/celery.md` describes the format.
 #[derive(Deserialize)]
 struct Envelope {
     format: u32,
