@@ -4,6 +4,7 @@ mod abandoned;
 mod background;
 mod backups;
 mod failed_steps;
+mod feeds;
 mod index_checks;
 mod lifecycle;
 pub(crate) mod link;

@@ -1,6 +1,7 @@
 //! The encoding of cursors, plans and changes for a remote handle.
 
 use bytes::Bytes;
+use concord_core::wire::{DecodeError, Input, Wire};
 use concord_core::{wire_as, wire_enums, wire_structs};
 
 use crate::query::{Explanation, Output, QueryCursor, QueryResult, Reads, Stop};
@@ -22,8 +23,25 @@ wire_as! {
 wire_structs! {
     QueryResult { revision, now, records, count, cursor, stopped, scanned }
     Explanation { reads, by_index, filters, is_in_order, records, is_more }
-    WatchBatch { revision, events, position }
     WatchEvent { kind, key, revision, record, previous }
+}
+
+/// The orders are not a part of these bytes. The call that asks for them sends them behind the batch.
+impl Wire for WatchBatch {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.revision.write(out);
+        self.events.write(out);
+        self.position.write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            revision: Wire::read(input)?,
+            events: Wire::read(input)?,
+            position: Wire::read(input)?,
+            orders: Vec::new(),
+        })
+    }
 }
 
 wire_enums! {

@@ -62,6 +62,8 @@ pub(super) const REPORT: u64 = 120;
 pub(super) const STAMPED_GET: u64 = 121;
 /// The number of a named operation of administration: its plan, its name, then its request as JSON.
 pub(super) const NAMED: u64 = 122;
+/// The number of a watch of a table. It is like [`WATCH`], but each batch is followed by the orders of its events.
+pub(super) const ORDERED_WATCH: u64 = 123;
 
 /// What a call does, which decides whether a remote handle may send it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use concord_query::watch::Position;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::watch::Watch;
-use super::watcher::{Source, WatchRequest, Watcher};
+use super::watcher::{Orders, Source, WatchRequest, Watcher};
 use super::write::{Write, WriteKind};
 use super::{Concord, call};
 use crate::answer::Answer;
@@ -388,7 +388,7 @@ impl<'a> IntoFuture for Consume<'a> {
                 after: self.after,
                 progress: self.progress,
             };
-            Watcher::open(self.concord, self.plan, request)
+            Watcher::open(self.concord, self.plan, request, Orders::Omitted)
         })
     }
 }

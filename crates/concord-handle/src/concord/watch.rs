@@ -18,7 +18,7 @@ use super::condition::Predicate;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::text_times::{ComparedField, Rows, after_check};
-use super::watcher::{Source, WatchRequest, Watcher};
+use super::watcher::{Orders, Source, WatchRequest, Watcher};
 use super::write::key_of;
 use super::{Concord, Page, call};
 use crate::error::Error;
@@ -41,6 +41,7 @@ pub struct Watch<'a> {
     progress: Option<Duration>,
     is_whole: bool,
     waits_for_start: bool,
+    orders: Orders,
     plan: ReadPlan,
 }
 
@@ -57,6 +58,7 @@ impl<'a> Watch<'a> {
             progress: None,
             is_whole: false,
             waits_for_start: false,
+            orders: Orders::Omitted,
             plan: concord.read_plan(),
         }
     }
@@ -184,6 +186,9 @@ impl Watch<'_> {
 
     /// Reports progress after each interval without an event: an empty batch whose position confirms that all earlier
     /// matching changes have been delivered.
+    ///
+    /// A node without its cluster receives no changes. Once it has noticed that, which takes a few seconds, only an
+    /// `eventual` watch reports progress. Any other stays open and silent until the cluster is back.
     pub fn progress(mut self, interval: Duration) -> Self {
         self.progress = Some(interval);
         self
@@ -215,6 +220,7 @@ impl Watch<'_> {
     /// Makes it the watch of a table.
     pub(crate) const fn of_rows(mut self, row: RowType) -> Self {
         self.predicate.bindings.row = Some(row);
+        self.orders = Orders::Sent;
         self
     }
 
@@ -294,7 +300,7 @@ impl<'a> IntoFuture for Watch<'a> {
                 after: self.after,
                 progress: self.progress,
             };
-            let watcher = Watcher::open(self.concord, self.plan, request);
+            let watcher = Watcher::open(self.concord, self.plan, request, self.orders);
             match rows {
                 Some(rows) => after_check(self.concord, self.plan, fields, rows, watcher),
                 None => watcher,

@@ -36,6 +36,13 @@ pub(super) enum Source {
     Subscription(SubscriptionName),
 }
 
+/// Whether a server sends the order of each event within its revision. The node of this process always has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Orders {
+    Sent,
+    Omitted,
+}
+
 concord_core::wire_structs! {
     WatchRequest { source, with_previous, after, progress }
 }
@@ -78,6 +85,7 @@ impl Watcher {
         concord: &Concord,
         plan: ReadPlan,
         request: WatchRequest,
+        orders: Orders,
     ) -> Operation<'_, Result<Self, Error>> {
         Operation::waiting(async move {
             let deliveries = match &request.source {
@@ -86,7 +94,7 @@ impl Watcher {
             };
             let open = by_backend! { concord.answering(),
                 local => Open::Local(local.watch(plan, request).await?),
-                remote => Open::Remote(remote.watch(plan, request).await?),
+                remote => Open::Remote(remote.watch(plan, request, orders).await?),
             };
             Ok(Self(open, deliveries))
         })

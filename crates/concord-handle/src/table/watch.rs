@@ -101,7 +101,7 @@ impl<'a, K, T> RowWatch<'a, K, T> {
         self.with(|watch| watch.from_revision(revision))
     }
 
-    /// See [`Watch::after`].
+    /// Continues after the [position of an event](RowEvent::position) or of a batch: see [`Watch::after`].
     pub fn after(self, position: Position) -> Self {
         self.with(|watch| watch.after(position))
     }
@@ -188,6 +188,9 @@ pub struct RowEvent<K, T> {
     pub id: K,
     /// The revision of the change.
     pub revision: Revision,
+    /// Where to continue after this event, with [`RowWatch::after`]. Give it to the clients of a feed as the id of the
+    /// event. The revision is no substitute, because all rows of one transaction share it.
+    pub position: Position,
     /// The written value. `None` if the row was deleted, has expired, or no longer matches [`RowWatch::filter`].
     pub value: Option<T>,
     /// The previous value, if [`RowWatch::with_previous`] has asked for it and the row existed.
@@ -211,7 +214,7 @@ impl<K: Id, T: DeserializeOwned> RowWatcher<K, T> {
     }
 
     fn batch(&self, batch: &WatchBatch) -> RowBatch<K, T> {
-        let is_shown = |event: &&WatchEvent| {
+        let is_shown = |event: &WatchEvent| {
             let mut records = event.record.iter().chain(&event.previous);
             self.filter.is_none() || records.any(|record| self.matches(record))
         };
@@ -220,8 +223,9 @@ impl<K: Id, T: DeserializeOwned> RowWatcher<K, T> {
             events: batch
                 .events
                 .iter()
-                .filter(is_shown)
-                .map(|event| self.event(event))
+                .enumerate()
+                .filter(|(_, event)| is_shown(event))
+                .map(|(number, event)| self.event(event, batch.position_after(number)))
                 .collect(),
             position: batch.position,
         }
@@ -232,13 +236,14 @@ impl<K: Id, T: DeserializeOwned> RowWatcher<K, T> {
         self.filter.as_ref().is_none_or(holds)
     }
 
-    fn event(&self, event: &WatchEvent) -> Result<RowEvent<K, T>, Error> {
+    fn event(&self, event: &WatchEvent, position: Position) -> Result<RowEvent<K, T>, Error> {
         let record = event.record.as_ref().filter(|record| self.matches(record));
         let previous = event.previous.as_ref().filter(|_| self.shows_previous);
         Ok(RowEvent {
             kind: event.kind,
             id: parse_id(&self.prefix, id_text(&self.prefix, &event.key)?)?,
             revision: event.revision,
+            position,
             value: record.map(Record::parse).transpose()?,
             previous: previous.map(Record::parse).transpose()?,
         })

@@ -34,9 +34,26 @@ pub struct WatchBatch {
     /// Where to continue after this batch. The position lies within the revision only if the revision has
     /// more changes than fit on a page. The next batch then contains the rest.
     pub position: Position,
+    /// The order within the revision of each event but the last. A remote handle gets them only for a table.
+    #[doc(hidden)]
+    pub orders: Vec<u32>,
 }
 
 impl WatchBatch {
+    /// Returns where to continue after the event with this index.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn position_after(&self, number: usize) -> Position {
+        if number.saturating_add(1) >= self.events.len() {
+            return self.position;
+        }
+        match self.orders.get(number) {
+            Some(order) => Position::within(self.revision, *order),
+            // The server has sent no orders. This position repeats events, and skips none.
+            None => Position::before(self.revision),
+        }
+    }
+
     /// Returns whether this batch completes its revision.
     #[must_use]
     pub const fn is_complete(&self) -> bool {
@@ -178,6 +195,9 @@ fn push(page: &mut Page, event: WatchEvent) {
     let revision = event.revision;
     if let Some(last) = page.batches.last_mut() {
         if last.revision == revision {
+            // Until a batch is finished, its position is that of its last event.
+            last.orders.extend(last.position.order());
+            last.position = page.position;
             last.events.push(event);
             return;
         }
@@ -187,6 +207,7 @@ fn push(page: &mut Page, event: WatchEvent) {
         revision,
         events: vec![event],
         position: page.position,
+        orders: Vec::new(),
     });
 }
 

@@ -30,6 +30,8 @@ use crate::error::ErrorKind;
 const RELEASED: &str = include_str!("released.txt");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+type WatchPlan = (ReadConsistency, (Option<Revision>, Option<Duration>));
+
 /// A server that knows one call.
 #[derive(Debug)]
 struct Server {
@@ -90,10 +92,14 @@ async fn exchange(call: &Bytes, answers: &[Bytes]) -> [String; 2] {
             ]
         }
         (WATCH, [start, batch]) => {
-            type Plan = (ReadConsistency, (Option<Revision>, Option<Duration>));
-            let (_, request): (u64, (Plan, WatchRequest)) = decoded(call);
+            let (_, request): (u64, (WatchPlan, WatchRequest)) = decoded(call);
             let answers: (Position, WatchBatch) = (decoded(start), decoded(batch));
             [format!("watch {request:?}"), format!("{answers:?}")]
+        }
+        (ORDERED_WATCH, [start, batch]) => {
+            let (_, request): (u64, (WatchPlan, WatchRequest)) = decoded(call);
+            let answers: (Position, (WatchBatch, Vec<u32>)) = (decoded(start), decoded(batch));
+            [format!("watch with orders {request:?}"), format!("{answers:?}")]
         }
         (number, [answer]) => {
             let server = Server {
@@ -135,7 +141,7 @@ fn every_call_has_committed_bytes() {
     let committed: BTreeSet<u64> = calls
         .filter_map(|(.., parts)| parts.first().map(number))
         .collect();
-    for number in [WRITE, WATCH].iter().chain(NUMBERS) {
+    for number in [WRITE, WATCH, ORDERED_WATCH].iter().chain(NUMBERS) {
         assert!(
             committed.contains(number),
             "add call {number} to call/released.txt"

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use concord_core::mutant;
 use concord_core::options::ReadPlan;
 use concord_core::wire::Wire as _;
@@ -16,10 +17,10 @@ use tokio::time::Instant;
 
 use super::{Remote, decode};
 use crate::concord::background::Backoff;
-use crate::concord::call::WATCH;
-use crate::concord::watcher::{Source, WatchRequest};
+use crate::concord::call::{ORDERED_WATCH, WATCH};
+use crate::concord::watcher::{Orders, Source, WatchRequest};
 use crate::concord::{Backend, Concord};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::limits::{
     REMOTE_WATCH_HEARTBEAT, REMOTE_WATCH_PAUSE, REMOTE_WATCH_SILENCE_MAX, REQUEST_TIMEOUT_MAX,
 };
@@ -44,7 +45,9 @@ struct Following {
     cluster_changes: u64,
     plan: ReadPlan,
     request: WatchRequest,
-    answers: Option<Answers>,
+    orders: Orders,
+    /// The answers of the connection, and whether its batches have orders.
+    answers: Option<(Answers, Orders)>,
 }
 
 impl Remote {
@@ -52,6 +55,7 @@ impl Remote {
         &self,
         plan: ReadPlan,
         request: WatchRequest,
+        orders: Orders,
     ) -> Result<RemoteWatcher, Error> {
         let mut status = WatcherStatus::default();
         status.selector = match &request.source {
@@ -65,6 +69,7 @@ impl Remote {
             cluster_changes: self.calls.cluster_changes(),
             plan,
             request,
+            orders,
             answers: None,
         };
         let mut start = following.open().await;
@@ -92,15 +97,32 @@ impl Remote {
 impl Following {
     /// Opens the watch on a server, and returns the position after which it begins.
     async fn open(&mut self) -> Result<Position, Error> {
+        let opened = self.open_with(self.orders).await;
+        let is_unknown = opened
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::Unsupported);
+        if is_unknown && self.orders == Orders::Sent {
+            // The owner of a shared directory may have an older release than its guest.
+            return self.open_with(Orders::Omitted).await;
+        }
+        opened
+    }
+
+    async fn open_with(&mut self, orders: Orders) -> Result<Position, Error> {
+        let number = match orders {
+            Orders::Sent => ORDERED_WATCH,
+            Orders::Omitted => WATCH,
+        };
         let plan = (
             self.plan.consistency,
             (self.plan.min_revision, self.plan.max_staleness),
         );
-        let call = (WATCH, (plan, self.request.clone())).to_wire();
+        let call = (number, (plan, self.request.clone())).to_wire();
         let (start, answers) = self.calls.open(call, self.plan.timeout).await?;
         self.calls.check_cluster(self.cluster_changes)?;
         let start = decode(&start, Effect::Reads)?;
-        (self.request.after, self.answers) = (Some(start), Some(answers));
+        self.request.after = Some(start);
+        self.answers = Some((answers, orders));
         Ok(start)
     }
 
@@ -113,9 +135,9 @@ impl Following {
         loop {
             let began = Instant::now();
             let failure = match &mut self.answers {
-                Some(answers) => match answers.next(silence).await {
+                Some((answers, orders)) => match answers.next(silence).await {
                     Ok(answer) => {
-                        let batch: WatchBatch = decode(&answer, Effect::Reads)?;
+                        let batch = batch_of(&answer, *orders)?;
                         if mutant!("resumed-watch-repeats-a-batch") && !batch.events.is_empty() {
                             self.request.after = Some(Position::before(batch.revision));
                             return Ok(batch);
@@ -140,6 +162,16 @@ impl Following {
             pause += backoff.pause(&self.concord, &failure);
             self.concord.retry_after("a watch", failure, pause).await?;
             pause = REMOTE_WATCH_PAUSE;
+        }
+    }
+}
+
+fn batch_of(answer: &Bytes, orders: Orders) -> Result<WatchBatch, Error> {
+    match orders {
+        Orders::Omitted => decode(answer, Effect::Reads),
+        Orders::Sent => {
+            let (batch, orders): (WatchBatch, Vec<u32>) = decode(answer, Effect::Reads)?;
+            Ok(WatchBatch { orders, ..batch })
         }
     }
 }

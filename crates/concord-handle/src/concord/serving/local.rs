@@ -12,6 +12,7 @@ mod lookup_rows;
 mod once;
 mod past;
 mod polls;
+mod progress;
 mod query;
 mod queues;
 mod restored;

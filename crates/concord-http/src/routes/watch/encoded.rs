@@ -48,6 +48,7 @@ mod tests {
             revision,
             events: keys.iter().map(event).collect(),
             position: Position::behind(revision),
+            orders: Vec::new(),
         };
         shared(batch, |batch| format!("{batch:?}").into())
     }

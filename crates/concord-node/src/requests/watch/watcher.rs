@@ -273,6 +273,7 @@ impl Watcher {
             revision: self.position.revision(),
             events: Vec::new(),
             position: self.position,
+            orders: Vec::new(),
         })))
     }
 }

@@ -30,6 +30,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep};
 
+use super::progress::ProgressCheck;
 use crate::error::{Error, ErrorKind};
 
 /// The shortest time between two moves of a position. Each one is a write.
@@ -46,6 +47,7 @@ const HISTORY: PageLimits = PageLimits {
 pub(in crate::concord) struct LocalWatcher {
     watcher: Watcher,
     consumer: Option<Box<Consumer>>,
+    progress: Option<Box<ProgressCheck>>,
 }
 
 /// The state of a watcher that consumes a subscription.
@@ -164,8 +166,22 @@ fn ack(subscription: &Subscription, upto: Revision) -> Command {
 }
 
 impl LocalWatcher {
-    pub(super) const fn new(watcher: Watcher, consumer: Option<Box<Consumer>>) -> Self {
-        Self { watcher, consumer }
+    pub(super) const fn new(
+        watcher: Watcher,
+        consumer: Option<Box<Consumer>>,
+        progress: Option<Box<ProgressCheck>>,
+    ) -> Self {
+        Self {
+            watcher,
+            consumer,
+            progress,
+        }
+    }
+
+    /// Makes it the watcher of an interface, which itself ends the watch if the node has no cluster.
+    pub(in crate::concord) fn send_to_client(&mut self) {
+        self.progress = None;
+        self.watcher.send_to_client();
     }
 
     pub(in crate::concord) const fn of_node(&self) -> &Watcher {
@@ -178,7 +194,10 @@ impl Stream for LocalWatcher {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        let polled = this.watcher.poll_next_unpin(context);
+        let polled = match &mut this.progress {
+            Some(check) => check.poll_next(&mut this.watcher, context),
+            None => this.watcher.poll_next_unpin(context),
+        };
         let Some(consumer) = &mut this.consumer else {
             return polled;
         };

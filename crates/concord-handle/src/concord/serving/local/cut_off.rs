@@ -16,11 +16,25 @@ impl Local {
     /// Fails if the node is not ready, and no leader confirms its state. A node with a full disk, for example, is not ready
     /// either, but it still receives all changes.
     pub(in crate::concord) async fn check_has_cluster(&self) -> Result<(), Error> {
+        let Some(reason) = self.reason_to_ask_leader() else {
+            return Ok(());
+        };
+        let confirmed = ReadPlan::new(ReadConsistency::Leader, OUTAGE_PROBE_TIMEOUT);
+        let deadline = Instant::now() + confirmed.timeout;
+        if self.service().node().read(&confirmed, deadline).await.is_err() {
+            return Err(Error::new(ErrorKind::NotReady, format!("not ready: {reason}")));
+        }
+        *self.handle_state::<Background>().current_at.lock() = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Returns why the node is not ready, if only a leader can tell whether it has its cluster.
+    pub(super) fn reason_to_ask_leader(&self) -> Option<String> {
         let node = self.service().node();
         let confirmed = ReadPlan::new(ReadConsistency::Leader, OUTAGE_PROBE_TIMEOUT);
         if node.peek_now(&confirmed, |_| Some(())).is_some() || mutant!("cut-off-node-keeps-clients-waiting")
         {
-            return Ok(());
+            return None;
         }
         // The status costs more than a wait, so a good result counts for a while.
         let current_at = &self.handle_state::<Background>().current_at;
@@ -28,18 +42,13 @@ impl Local {
             .lock()
             .is_some_and(|at| at.elapsed() < CUT_OFF_CHECK_INTERVAL)
         {
-            return Ok(());
+            return None;
         }
-        if let Some(reason) = self.readiness().reason()
-            && node
-                .read(&confirmed, Instant::now() + confirmed.timeout)
-                .await
-                .is_err()
-        {
-            return Err(Error::new(ErrorKind::NotReady, format!("not ready: {reason}")));
+        if let Some(reason) = self.readiness().reason() {
+            return Some(reason);
         }
         *current_at.lock() = Some(Instant::now());
-        Ok(())
+        None
     }
 
     /// Fails if the node is cut off, unless it can answer a read with this plan by itself.

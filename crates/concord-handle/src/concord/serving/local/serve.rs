@@ -13,10 +13,10 @@ use concord_query::watch::{Filter, WatchBatch};
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 
 use super::Local;
-use crate::concord::call::{self, Kind, NAMED, REPORT, WATCH, WRITE};
+use crate::concord::call::{self, Kind, NAMED, ORDERED_WATCH, REPORT, WATCH, WRITE};
 use crate::concord::report;
 use crate::concord::watch::check_progress;
-use crate::concord::watcher::{Source, WatchRequest};
+use crate::concord::watcher::{Orders, Source, WatchRequest};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{CALL_ITEMS_MAX, REMOTE_WATCH_HEARTBEAT};
 
@@ -39,7 +39,8 @@ pub async fn answer_call(node: LocalNode, call: Bytes) -> Result<Answered, Error
     let local = match (number, call::kind_of(number)) {
         // Boxed, because their futures are large and would enlarge every read.
         (WRITE, _) => return Box::pin(Local(node).serve_write(input)).await.map(Answered::once),
-        (WATCH, _) => return Box::pin(Local(node).serve_watch(input)).await,
+        (WATCH, _) => return Box::pin(Local(node).serve_watch(input, Orders::Omitted)).await,
+        (ORDERED_WATCH, _) => return Box::pin(Local(node).serve_watch(input, Orders::Sent)).await,
         (REPORT, _) => return Box::pin(report::serve_numbered(Local(node), input)).await,
         (NAMED, _) => return Box::pin(report::serve_named(Local(node), input)).await,
         (_, Some(Kind::Reads | Kind::Change)) => Local(node),
@@ -83,7 +84,7 @@ impl Local {
         Ok(call::encoded(&reply))
     }
 
-    async fn serve_watch(self, mut input: Input<'_>) -> Result<Answered, Error> {
+    async fn serve_watch(self, mut input: Input<'_>, orders: Orders) -> Result<Answered, Error> {
         let plan = self.read_plan_from(&mut input).map_err(malformed)?;
         let mut request = WatchRequest::read(&mut input).map_err(malformed)?;
         input.end().map_err(malformed)?;
@@ -105,7 +106,7 @@ impl Local {
             more: Some(
                 watcher
                     .and_then(move |batch| self.confirm(batch, plan.consistency))
-                    .map_ok(|batch| room::counted(batch.to_wire()))
+                    .map_ok(move |batch| room::counted(encoded_batch(batch, orders)))
                     .boxed(),
             ),
         })
@@ -124,6 +125,16 @@ impl Local {
                 Box::pin(node.check_has_cluster()).await?;
             }
             Ok(batch)
+        }
+    }
+}
+
+fn encoded_batch(mut batch: WatchBatch, orders: Orders) -> Bytes {
+    match orders {
+        Orders::Omitted => batch.to_wire(),
+        Orders::Sent => {
+            let orders = std::mem::take(&mut batch.orders);
+            (batch, orders).to_wire()
         }
     }
 }

@@ -12,6 +12,7 @@ use concord_node::watch::{Plan, Watched, behind};
 use concord_query::watch::{self, Filter, Position};
 
 use super::consumer::{Consumer, LocalWatcher};
+use super::progress::ProgressCheck;
 use super::{Local, Reading};
 use crate::concord::SubscriptionInfo;
 use crate::concord::watcher::{Source, WatchRequest};
@@ -67,6 +68,8 @@ impl Local {
             }
             None => Position::behind(seen.view().revision()),
         };
+        let needs_cluster = request.progress.is_some() && plan.consistency != ReadConsistency::Eventual;
+        let progress = needs_cluster.then(|| Box::new(ProgressCheck::new(self)));
         let plan = Plan {
             filter,
             with_previous: request.with_previous,
@@ -75,7 +78,7 @@ impl Local {
             is_whole,
         };
         let watcher = self.service().watch(&seen, self.caller().clone(), plan)?;
-        Ok(LocalWatcher::new(watcher, consumer))
+        Ok(LocalWatcher::new(watcher, consumer, progress))
     }
 
     pub(in crate::concord) fn subscription(
