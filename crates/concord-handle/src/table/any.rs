@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use concord_core::key::{Key, KeyRange};
 
-use super::{Id, KeyedTable, Table};
+use super::{Id, KeyedRow, KeyedTable, Row, Table};
 use crate::error::{Error, ErrorKind};
 
 /// A [`Table`] or a [`KeyedTable`], also behind a reference or an `Arc`.
@@ -16,9 +16,15 @@ pub trait AnyTable: sealed::Sealed {
     type Row;
     /// The type of the ids that a list returns.
     type Id: Id;
+    /// The type of a row with its id and its revisions: [`Row`] or [`KeyedRow`].
+    type Whole;
 
     /// Returns the prefix of the keys.
     fn prefix(&self) -> &str;
+
+    /// Converts the id of a row to the type of this table.
+    #[doc(hidden)]
+    fn whole(prefix: &str, row: Row<Self::Row>) -> Result<Self::Whole, Error>;
 }
 
 /// A table that takes an `I` as the id of a row.
@@ -53,9 +59,14 @@ mod sealed {
 impl<T> AnyTable for Table<T> {
     type Row = T;
     type Id = String;
+    type Whole = Row<T>;
 
     fn prefix(&self) -> &str {
         &self.prefix
+    }
+
+    fn whole(_: &str, row: Row<T>) -> Result<Row<T>, Error> {
+        Ok(row)
     }
 }
 
@@ -68,9 +79,14 @@ impl<T, I: Display> TakesId<I> for Table<T> {
 impl<K: Id, T> AnyTable for KeyedTable<K, T> {
     type Row = T;
     type Id = K;
+    type Whole = KeyedRow<K, T>;
 
     fn prefix(&self) -> &str {
         &self.table.prefix
+    }
+
+    fn whole(prefix: &str, row: Row<T>) -> Result<KeyedRow<K, T>, Error> {
+        KeyedRow::new(prefix, row)
     }
 }
 
@@ -91,9 +107,14 @@ macro_rules! pointers {
         impl<A: AnyTable> AnyTable for $pointer {
             type Row = A::Row;
             type Id = A::Id;
+            type Whole = A::Whole;
 
             fn prefix(&self) -> &str {
                 A::prefix(self)
+            }
+
+            fn whole(prefix: &str, row: Row<A::Row>) -> Result<A::Whole, Error> {
+                A::whole(prefix, row)
             }
         }
 

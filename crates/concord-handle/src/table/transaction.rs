@@ -15,6 +15,7 @@ mod list;
 mod lookup;
 #[cfg(feature = "embedded")]
 mod parts;
+mod row;
 mod state;
 mod store;
 #[cfg(test)]
@@ -126,7 +127,7 @@ pub struct Tx {
 }
 
 impl Tx {
-    /// Reads a row. The commit requires that it is unchanged, or still absent.
+    /// Reads a row. The commit requires that it is unchanged, or still absent. [`Tx::row`] also returns its revisions.
     ///
     /// # Errors
     ///
