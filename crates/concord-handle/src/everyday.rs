@@ -208,6 +208,7 @@ impl Concord {
     /// The error of the closure, or one of these, converted to its type:
     ///
     /// - `timeout` if the conflicts continue for [`Concord::request_timeout`].
+    /// - `rate_limited` if the reads have waited that long for the rate of a tenant. Each read counts against it.
     /// - `condition_failed` if the id of a [`Tx::insert`] exists.
     /// - `batch_too_large` above [`TRANSACTION_PARTS_MAX`](crate::limits::TRANSACTION_PARTS_MAX).
     /// - `unsupported` if a row has to keep a deadline or a lease, until the cluster has machine version 5, and

@@ -96,7 +96,7 @@ impl<T> Job<T> {
                     has_ended: &claim.has_ended,
                 }),
             };
-            let attempts = Attempts::new(db, db.request_timeout(), Some(holder));
+            let attempts = Attempts::new(db, db.request_timeout(), Some(holder)).waiting_for_rate();
             let (done, last_outage) = db.with_last_outage(attempts.run(body.clone())).await;
             let error = match done {
                 Ok(committed) => {

@@ -188,12 +188,17 @@ impl<'a> Enqueue<'a> {
     }
 
     async fn run(self) -> Result<Enqueued, Error> {
-        let (job, db) = (self.prepare(None).await?, self.concord);
-        match self.tx {
-            Some(tx) => job.write_in(tx).await,
-            None if job.replaces => db.transaction(async |tx| job.write_in(tx).await).await,
-            None => job.write(db).await,
+        if let Some(tx) = self.tx {
+            // A remote handle may have to read the leader's clock.
+            let job = tx.within_rate(|| self.prepare(None)).await?;
+            return job.write_in(tx).await;
         }
+        let job = self.prepare(None).await?;
+        let db = self.concord;
+        if job.replaces {
+            return db.inner_transaction(async |tx| job.write_in(tx).await).await;
+        }
+        job.write(db).await
     }
 
     /// Returns the records of the job. Without an id of its own, it gets `new_id` or a random one.
@@ -254,7 +259,7 @@ impl NewJob {
             });
         }
         // The job with this id may be dead. A branch for that case would need rights that a producer may lack.
-        db.transaction(async |tx| self.write_in(tx).await).await
+        db.inner_transaction(async |tx| self.write_in(tx).await).await
     }
 
     async fn write_in(&self, tx: &Tx) -> Result<Enqueued, Error> {

@@ -136,7 +136,7 @@ impl<T> Queue<T> {
     pub async fn cancel(&self, id: &str) -> Result<JobState, Error> {
         let keys = self.keys()?;
         self.concord
-            .transaction(async |tx| cancel(tx, keys, id).await)
+            .inner_transaction(async |tx| cancel(tx, keys, id).await)
             .await
     }
 }
@@ -257,10 +257,15 @@ pub(super) async fn find_in(tx: &Tx, keys: &Keys, id: &str) -> Result<Option<(Jo
         return Ok(Some((JobState::Waiting, key)));
     }
     // I5: the index shows a later revision. The closure may end without a commit, so no compare can be relied on.
-    let (located, revision) = db.locate_job(keys, id, tx.revision()).await?;
+    let (located, revision) = tx.within_rate(|| db.locate_job(keys, id, tx.revision())).await?;
     let Some(key) = located else {
-        let value = db.exists(job).min_revision(revision).revision(revision);
-        return match value.await {
+        let value = || {
+            db.exists(job.clone())
+                .min_revision(revision)
+                .revision(revision)
+                .into_future()
+        };
+        return match tx.within_rate(value).await {
             // Its state was deleted by hand.
             Ok(value) if value.data || mutant!("ended-job-is-not-found") => Ok(None),
             Err(error) if error.kind() != ErrorKind::Compacted => Err(error),

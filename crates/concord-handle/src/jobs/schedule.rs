@@ -159,7 +159,7 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
         let (db, keys) = (&self.concord, self.keys()?);
         let table = db.table::<Row>(keys.of(SCHEDULE, ""));
         let key = Key::new(keys.of(SCHEDULE, name))?;
-        let ensured = db.transaction(async |tx| {
+        let ensured = db.inner_transaction(async |tx| {
             let stored = Stored::read(tx, &key).await?;
             let is_refused = stored.is_none() && table.count().await? >= SCHEDULES_MAX;
             let now = db.read_clock().await?;

@@ -54,6 +54,6 @@ impl Guard {
             token: self.token(),
             completion: None,
         };
-        Attempts::new(self.concord(), timeout, Some(holder))
+        Attempts::new(self.concord(), timeout, Some(holder)).waiting_for_rate()
     }
 }

@@ -15,6 +15,7 @@ mod list;
 mod lookup;
 #[cfg(feature = "embedded")]
 mod parts;
+mod rate;
 mod row;
 mod state;
 mod store;
@@ -36,6 +37,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 pub(crate) use self::attempts::{Attempts, Completion, Holder};
 pub use self::list::TxList;
@@ -54,8 +56,8 @@ pub(crate) type Edit = (Key, Option<Value>);
 
 /// # More transactions
 impl Concord {
-    /// Does the same as [`Concord::transaction`] with another timeout, of at most 10 minutes. A conflict after it ends
-    /// the transaction, and it is the timeout of each request. It does not interrupt the closure.
+    /// Does the same as [`Concord::transaction`] with another timeout, of at most 10 minutes. After it, a conflict or a
+    /// spent rate ends the transaction. It is also the timeout of each request. It does not interrupt the closure.
     ///
     /// # Errors
     ///
@@ -65,7 +67,8 @@ impl Concord {
         timeout: Duration,
         body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,
     ) -> Result<R, E> {
-        Ok(Attempts::new(self, timeout, None).run(body).await?.value)
+        let attempts = Attempts::new(self, timeout, None).waiting_for_rate();
+        Ok(attempts.run(body).await?.value)
     }
 
     /// Does the same as [`Concord::transaction`], and also returns the revision of the commit.
@@ -77,7 +80,18 @@ impl Concord {
         &self,
         body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,
     ) -> Result<Committed<R>, E> {
-        Attempts::new(self, self.request_timeout(), None).run(body).await
+        let attempts = Attempts::new(self, self.request_timeout(), None).waiting_for_rate();
+        attempts.run(body).await
+    }
+
+    /// Runs a transaction that is part of one of Concord's own operations. Like any request, it fails at once if the rate
+    /// of its tenant is spent, so a server keeps no such request waiting.
+    pub(crate) async fn inner_transaction<R>(
+        &self,
+        body: impl AsyncFnOnce(&Tx) -> Result<R, Error> + Clone,
+    ) -> Result<R, Error> {
+        let attempts = Attempts::new(self, self.request_timeout(), None);
+        Ok(attempts.run(body).await?.value)
     }
 }
 
@@ -121,6 +135,8 @@ pub enum Expiry {
 pub struct Tx {
     concord: Concord,
     timeout: Duration,
+    /// Until then, a read waits for the rate of its tenant. `None`: it does not wait.
+    rate_deadline: Option<Instant>,
     state: Mutex<State>,
     /// The handles of tables whose store is not known yet.
     unchecked: Mutex<Vec<Concord>>,
@@ -453,7 +469,7 @@ impl Tx {
             let level = revision.map_or(ReadConsistency::Leader, |_| ReadConsistency::Eventual);
             let mut plan = ReadPlan::new(level, self.timeout);
             plan.min_revision = revision;
-            let answer = read(plan, revision).await;
+            let answer = self.within_rate(|| read(plan, revision)).await;
             let mut state = self.state.lock();
             let answer =
                 answer.inspect_err(|error| state.is_compacted |= error.kind() == ErrorKind::Compacted)?;

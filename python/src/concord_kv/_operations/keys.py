@@ -77,11 +77,11 @@ async def record_of(call: Call) -> Fields | None:
         return None
 
 
-async def find_at(client: Client, key: str, revision: int | None) -> tuple[Fields | None, int]:
+async def find_at(caller: Caller, key: str, revision: int | None) -> tuple[Fields | None, int]:
     """Reads at a revision, or at the newest one, and also returns that revision."""
     if revision is not None:
-        return await find(client, key, f"?revision={revision}"), revision
-    call = client.call(Request("GET", path_of(key)))
+        return await record_of(caller(Request("GET", f"{path_of(key)}?revision={revision}"))), revision
+    call = caller(Request("GET", path_of(key)))
     found = await record_of(call)
     return found, call.response.required_revision()
 

@@ -8,6 +8,8 @@ from .._client import Client
 from .._drivers import Operation, T
 from .._errors import Compacted
 from .._results import Record, Records
+from .._times import steady_clock
+from .._transport.call import Call
 from .._transport.messages import Request
 from .._values import Fields, document, text
 from . import keys
@@ -36,8 +38,10 @@ Function = Callable[["Attempt"], Any]
 class Attempt:
     """One run of a transaction's function."""
 
-    def __init__(self, client: Client, completed: JobName | None) -> None:
+    def __init__(self, client: Client, completed: JobName | None, deadline: float) -> None:
         self.client = client
+        # Until then, a read waits for the rate of its tenant.
+        self._deadline = deadline
         self.calls = Calls()
         self._revision: int | None = None
         self._reads: dict[str, Fields | None] = {}
@@ -107,7 +111,7 @@ class Attempt:
 
     async def _read(self, key: str) -> Record | None:
         while key not in self._reads:
-            found, revision = await self._note_compaction(keys.find_at(self.client, key, self._revision))
+            found, revision = await self._note_compaction(keys.find_at(self._call, key, self._revision))
             if self._adopt(revision):
                 self._reads[key] = found
         found = self._reads[key]
@@ -116,9 +120,14 @@ class Attempt:
 
     async def _read_range(self, prefix: str, limit: int | None) -> Records:
         while True:
-            found = await self._note_compaction(keys.scan(self.client, prefix, limit, self._revision))
+            found = await self._note_compaction(keys.read_records(self._call, prefix, limit, self._revision, ""))
             if self._adopt(found.revision):
                 return found
+
+    def _call(self, read: Request) -> Call:
+        """Each read counts against the rate. Without the wait, a function with many reads could never commit."""
+        read.outlasts_throttling = steady_clock() < self._deadline
+        return self.client.call(read)
 
     async def _note_compaction(self, read: Operation[T]) -> T:
         try:
@@ -140,7 +149,8 @@ class Attempt:
 
 async def run_with(client: Client, function: Function, commit: Commit, completed: JobName | None = None) -> Any:
     """`completed` is a job that the commit deletes before its steps."""
-    return await until_committed(client, lambda: Attempt(client, completed).run(function, commit))
+    deadline = steady_clock() + client.settings.timeout
+    return await until_committed(client, lambda: Attempt(client, completed, deadline).run(function, commit))
 
 
 async def run(client: Client, function: Function) -> Any:

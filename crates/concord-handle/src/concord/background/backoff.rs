@@ -51,6 +51,19 @@ impl Concord {
         R: IntoFuture<Output = Result<T, Error>>,
     {
         let deadline = Instant::now() + self.request_timeout();
+        self.read_within_rate_until(deadline, move || read().into_future())
+            .await
+    }
+
+    /// Repeats a read while the rate refuses it, and the pause ends before the deadline.
+    pub(crate) async fn read_within_rate_until<T, F>(
+        &self,
+        deadline: Instant,
+        read: impl Fn() -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
         let mut backoff = Backoff::new();
         loop {
             let refusal = match read().await {

@@ -187,7 +187,7 @@ pub(super) fn report_correction(keys: &Keys, name: &str, wrong: Option<Timestamp
 /// Makes the tick of a schedule if it is due, and otherwise checks its time. `None`: the schedule was deleted.
 async fn tick(db: &Concord, keys: &Keys, name: &str) -> Result<Option<Outcome>, Error> {
     let key = Key::new(keys.of(SCHEDULE, name))?;
-    let ticked = db.transaction(async |tx| {
+    let ticked = db.inner_transaction(async |tx| {
         let Some(before) = Stored::read(tx, &key).await? else {
             return Ok(None);
         };

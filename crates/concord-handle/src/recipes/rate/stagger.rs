@@ -36,7 +36,7 @@ impl RateLimiter {
             .saturating_add(permits)
             .saturating_sub(rate.burst);
         let (ticks, id) = (self.concord.table::<String>(name), "-next");
-        let told = self.concord.transaction(async |tx| {
+        let told = self.concord.inner_transaction(async |tx| {
             let key = Key::new(format!("{name}{id}"))?;
             tx.value(Ok(key.clone())).await?;
             let stored = tx.stored(&key).filter(|last| last.mod_revision > bucket.created);

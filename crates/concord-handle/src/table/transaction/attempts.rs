@@ -58,6 +58,7 @@ pub(crate) struct Attempts<'a> {
     began: Instant,
     attempt_began: Instant,
     timeout: Duration,
+    rate_deadline: Option<Instant>,
     conflicts: u32,
     turn: Option<Turn<'a>>,
     reservation: Option<Reservation<'a>>,
@@ -71,10 +72,17 @@ impl<'a> Attempts<'a> {
             began: Instant::now(),
             attempt_began: Instant::now(),
             timeout: timeout.min(REQUEST_TIMEOUT_MAX),
+            rate_deadline: None,
             conflicts: 0,
             turn: None,
             reservation: None,
         }
+    }
+
+    /// Lets the reads of all attempts wait for the rate of their tenant, until the timeout.
+    pub(crate) fn waiting_for_rate(mut self) -> Self {
+        self.rate_deadline = Some(self.began + self.timeout);
+        self
     }
 
     /// Each attempt calls a clone of the closure. With `AsyncFnMut`, the compiler cannot prove that the future is `Send`.
@@ -122,6 +130,7 @@ impl<'a> Attempts<'a> {
         Tx {
             concord: self.concord.clone(),
             timeout: self.timeout,
+            rate_deadline: self.rate_deadline,
             state: Mutex::new(state),
             unchecked: Mutex::default(),
         }
@@ -132,7 +141,7 @@ impl<'a> Attempts<'a> {
         tx.state.lock().check()?;
         tx.check_other_handles().await?;
         if tx.state.lock().writes.is_empty() {
-            self.check_holder().await?;
+            self.check_holder(tx).await?;
             return Ok(Some(tx.state.lock().revision.unwrap_or(Revision::EMPTY)));
         }
         if self.has_to_queue(tx) {
@@ -201,7 +210,7 @@ impl<'a> Attempts<'a> {
         }
         if let Ok(None) = sent {
             // Two false compares would be false in every attempt: a lost guard, and an insert of an existing row.
-            self.check_holder().await?;
+            self.check_holder(tx).await?;
             let inserted = tx.state.lock().unread(|write| write.must_be_new);
             tx.read_all(&inserted).await?;
             tx.state.lock().check()?;
@@ -255,11 +264,12 @@ impl<'a> Attempts<'a> {
             })
     }
 
-    async fn check_holder(&self) -> Result<(), Error> {
+    async fn check_holder(&self, tx: &Tx) -> Result<(), Error> {
         let Some(Holder { name, key, token, .. }) = self.holder else {
             return Ok(());
         };
-        let found = self.concord.get(key.clone()).timeout(self.timeout).await?.data;
+        let read = || self.concord.get(key.clone()).timeout(self.timeout).into_future();
+        let found = tx.within_rate(read).await?.data;
         if found.is_some_and(|entry| entry.create_revision() == token) {
             return Ok(());
         }

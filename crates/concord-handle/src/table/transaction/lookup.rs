@@ -130,12 +130,12 @@ impl Tx {
         if !rules.has_arithmetic() {
             return Ok(rules);
         }
-        let name = search.request.name.clone();
-        let arithmetic = match self
-            .concord
-            .index_mixes_numbers(name, search.keys.clone())
-            .await?
-        {
+        let name = &search.request.name;
+        let read = || {
+            self.concord
+                .index_mixes_numbers(name.clone(), search.keys.clone())
+        };
+        let arithmetic = match self.within_rate(read).await? {
             true => Arithmetic::Mixed,
             false => Arithmetic::SameKind,
         };

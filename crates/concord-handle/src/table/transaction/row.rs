@@ -166,7 +166,16 @@ mod tests {
 
         assert_eq!(set(etag, 1).await.unwrap_err().kind(), ErrorKind::ConditionFailed);
         assert_eq!(new.get("a").await.unwrap().unwrap().value, json!({"host": "c"}));
-        assert_eq!(db.scan().prefix("@queue:outbox#job#").all().await.unwrap().records.len(), 1);
+        assert_eq!(
+            db.scan()
+                .prefix("@queue:outbox#job#")
+                .all()
+                .await
+                .unwrap()
+                .records
+                .len(),
+            1
+        );
         db.shutdown().await.unwrap();
     }
 }
