@@ -71,12 +71,17 @@ impl Revision {
     }
 }
 
+/// The error for text that is not a revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a revision must be a whole number, such as 41")]
+pub struct InvalidRevision;
+
 /// Reads the decimal number that `Display` writes.
 impl core::str::FromStr for Revision {
-    type Err = core::num::ParseIntError;
+    type Err = InvalidRevision;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        text.parse().map(Self)
+        text.parse().map(Self).map_err(|_| InvalidRevision)
     }
 }
 

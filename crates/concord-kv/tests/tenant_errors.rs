@@ -147,3 +147,34 @@ async fn the_quotas_of_leases_watches_and_requests_name_their_tenant() {
     }
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn the_id_of_a_listed_tenant_is_an_argument_of_the_other_calls() {
+    let (db, _) = start().await;
+    db.tenants().create("globex").await.unwrap();
+    let tenants = db.tenants().list().await.unwrap();
+    assert_eq!(tenants.len(), 2);
+    assert_eq!(db.tenants().page(Some("acme")).await.unwrap(), tenants[1..]);
+    for tenant in &tenants {
+        assert_eq!(db.tenants().get(&tenant.id).await.unwrap().id, tenant.id);
+        db.tenants().delete(&tenant.id).await.unwrap();
+    }
+    assert!(db.tenants().list().await.unwrap().is_empty());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn no_tenant_can_have_the_prefix_that_the_manual_gives_to_an_application() {
+    let (db, _) = start().await;
+    let refusal = db.tenants().create("app/flag").await.err();
+    check(refusal, ErrorKind::InvalidRequest, "tenant id");
+    db.shutdown().await.unwrap();
+}
+
+#[test]
+fn a_bad_revision_or_position_of_a_client_is_an_invalid_request() {
+    let revision = "x".parse::<concord_kv::Revision>().map_err(Error::from);
+    check(revision.err(), ErrorKind::InvalidRequest, "a revision must be");
+    let position = "7.".parse::<concord_kv::watch::Position>().map_err(Error::from);
+    check(position.err(), ErrorKind::InvalidRequest, "a position must be");
+}

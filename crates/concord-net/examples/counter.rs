@@ -82,8 +82,10 @@ pub(crate) async fn main() -> Result<(), Failure> {
             count
         );
     }
-    for (node, _) in &members {
+    for (node, serving) in members {
         node.shutdown().await;
+        // Only this waits until the port is free for a restart.
+        serving.shutdown().await;
     }
     Ok(())
 }

@@ -1,13 +1,20 @@
-//! Converts invalid queries and cursors to errors of operations.
+//! Converts invalid queries, cursors and positions to errors of operations.
 
 use concord_core::error::Error;
 
 use crate::InvalidCursor;
 use crate::query::InvalidQuery;
+use crate::watch::InvalidPosition;
 
 impl From<InvalidCursor> for Error {
     fn from(invalid: InvalidCursor) -> Self {
         Self::invalid_request(invalid.to_string())
+    }
+}
+
+impl From<InvalidPosition> for Error {
+    fn from(invalid: InvalidPosition) -> Self {
+        Self::invalid_request(format!("a position {invalid}"))
     }
 }
 

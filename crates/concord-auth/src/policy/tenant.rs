@@ -126,6 +126,26 @@ impl TenantId {
     }
 }
 
+impl core::ops::Deref for TenantId {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        self.as_str()
+    }
+}
+
+impl AsRef<str> for TenantId {
+    fn as_ref(&self) -> &str {
+        self.as_str()
+    }
+}
+
+impl From<&TenantId> for String {
+    fn from(id: &TenantId) -> Self {
+        id.as_str().to_owned()
+    }
+}
+
 impl fmt::Display for TenantId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())

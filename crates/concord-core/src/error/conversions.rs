@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::ToString as _;
 
 use super::{COMPACT_REVISION, CURRENT_REVISION, Error, ErrorKind, RETRY_AFTER_MS};
+use crate::ids::InvalidRevision;
 use crate::index::{InvalidIndex, too_large};
 use crate::key::InvalidKey;
 use crate::limits;
@@ -43,6 +44,12 @@ impl From<InvalidValue> for Error {
 impl From<InvalidKey> for Error {
     fn from(invalid: InvalidKey) -> Self {
         Self::new(ErrorKind::InvalidKey, invalid.to_string())
+    }
+}
+
+impl From<InvalidRevision> for Error {
+    fn from(invalid: InvalidRevision) -> Self {
+        Self::invalid_request(invalid.to_string())
     }
 }
 

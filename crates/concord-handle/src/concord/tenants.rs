@@ -10,6 +10,7 @@ mod limit;
 
 use std::future::IntoFuture;
 
+use concord_auth::policy::PAGE_MAX;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::namespace::SharedQuota;
 
@@ -165,12 +166,31 @@ impl<'a> Tenants<'a> {
         call::tenant(self.concord, id.to_owned()).await
     }
 
+    /// Returns all tenants, in the order of their ids. It reads them [in pages](Tenants::page), so it can miss a tenant
+    /// that is created during the call.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden`; otherwise those of [`Concord::get`].
+    pub async fn list(&self) -> Result<Vec<Tenant>, Error> {
+        let mut all: Vec<Tenant> = Vec::new();
+        loop {
+            let after = all.last().map(|last| last.id.as_str());
+            let page = self.page(after).await?;
+            let is_last = page.len() < PAGE_MAX;
+            all.extend(page);
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+
     /// Returns up to 1,000 tenants after `after`, in the order of their ids.
     ///
     /// # Errors
     ///
     /// `forbidden`; otherwise those of [`Concord::get`].
-    pub async fn list(&self, after: Option<&str>) -> Result<Vec<Tenant>, Error> {
+    pub async fn page(&self, after: Option<&str>) -> Result<Vec<Tenant>, Error> {
         call::tenants(self.concord, after.map(str::to_owned)).await
     }
 

@@ -340,7 +340,7 @@ fn in_field(field: &str, invalid: &dyn std::fmt::Display) -> ApiError {
         (status = 200, description = "Up to 1,000 tenants", body = crate::respond::answer::Ok<TenantsBody>),
         ReadRefusals))]
 pub(crate) async fn list(app: App, Query(params, ..): Query<AfterParams>) -> ApiResult {
-    let tenants = app.concord.tenants().list(params.after.as_deref()).await?;
+    let tenants = app.concord.tenants().page(params.after.as_deref()).await?;
     let body = TenantsBody {
         next: next_of(&tenants, |tenant| tenant.id.to_string()),
         tenants: tenants.iter().map(TenantBody::new).collect(),

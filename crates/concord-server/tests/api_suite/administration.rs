@@ -90,7 +90,7 @@ pub(crate) async fn a_tenant_is_confined_and_counted(db: &Concord, other: &Conco
     assert!(
         other
             .tenants()
-            .list(None)
+            .list()
             .await
             .unwrap()
             .iter()

@@ -393,7 +393,7 @@ async fn d_sec_2_tenants_are_for_administrators() {
         acme.tenants().usage("none").await.map(drop).unwrap_err(),
         partly.tenants().usage("acme").await.map(drop).unwrap_err(),
         acme.tenants().get("acme").await.map(drop).unwrap_err(),
-        acme.tenants().list(None).await.map(drop).unwrap_err(),
+        acme.tenants().list().await.map(drop).unwrap_err(),
         acme.tenants().export().await.map(drop).unwrap_err(),
         acme.tenants().create("mine").await.map(drop).unwrap_err(),
         acme.tenants()
@@ -406,7 +406,7 @@ async fn d_sec_2_tenants_are_for_administrators() {
     ] {
         assert_eq!(refused.kind(), ErrorKind::Forbidden, "{refused}");
     }
-    assert_eq!(db.tenants().list(None).await.unwrap().len(), 2);
+    assert_eq!(db.tenants().list().await.unwrap().len(), 2);
     cluster.stop().await;
 }
 
@@ -432,7 +432,7 @@ async fn ids_that_make_no_sense_are_refused() {
     }
     let refused = db.tenants().create("a").name("two\nlines").await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::InvalidRequest);
-    assert!(db.tenants().list(None).await.unwrap().is_empty());
+    assert!(db.tenants().list().await.unwrap().is_empty());
     cluster.stop().await;
 }
 

@@ -6,7 +6,7 @@ use concord_kv::tenants::{CreateTenant, DeleteTenant, Limit, Quota, Tenant, Tena
 use concord_kv::{Concord, Error};
 use serde_json::json;
 
-use super::{all, changed, time};
+use super::{changed, time};
 use crate::args::{ClientArgs, CreateTenantArgs, ExportFormat, QuotaName, TenantCommand};
 use crate::commands::options::Given as _;
 use crate::error::CliError;
@@ -157,8 +157,7 @@ fn with_option(error: Error) -> Error {
 }
 
 async fn list(db: &Concord, out: &mut Out) -> Result<(), CliError> {
-    let all =
-        all(async |last: Option<&Tenant>| db.tenants().list(last.map(|last| last.id.as_str())).await).await?;
+    let all = db.tenants().list().await?;
     if out.is_json() {
         return out.json(&json!({ "tenants": all.iter().map(TenantBody::new).collect::<Vec<_>>() }));
     }
