@@ -11,6 +11,7 @@
 //!   [`INDEX_VALUE_BYTES_MAX`](crate::limits::INDEX_VALUE_BYTES_MAX) bytes of a string or byte string are
 //!   in an entry, and count for uniqueness. Lookups and queries read the rest from the record.
 //! - An index can have several fields, each also in lower case: see [`IndexDefinition::of_fields`].
+//! - An index covers the keys with a prefix, or the rows of a table of all tenants: see [`IndexDefinition::of_tenants`].
 //! - An index rejects a record with more than
 //!   [`INDEX_ENTRIES_PER_RECORD_MAX`](crate::limits::INDEX_ENTRIES_PER_RECORD_MAX) values, or whose values take too
 //!   many steps to find. An index that was built before machine version 6 stores the smallest values, or none.
@@ -24,6 +25,7 @@ mod shares;
 mod sorter;
 mod status;
 mod tuple;
+mod unique;
 mod whole;
 
 use alloc::collections::BTreeSet;
@@ -39,6 +41,7 @@ use crate::expr::{Arithmetic, Expression, Variable};
 use crate::ids::Revision;
 use crate::key::{Key, KeyRange};
 use crate::limits::{INDEX_FIELDS_MAX, INDEX_NAME_BYTES_MAX, INDEX_PATH_STEPS_MAX, KEY_BYTES_MAX};
+use crate::tenant_rows::TenantRows;
 use crate::tree::Tree;
 use crate::version::MachineVersion;
 
@@ -54,6 +57,7 @@ pub(crate) use status::too_large;
 pub use status::{IndexProgress, IndexStatus};
 pub(crate) use tuple::Entries;
 pub use tuple::{IndexField, fields_of, literal_of_bytes, tuple};
+pub use unique::UniqueAmong;
 pub use whole::group_start;
 pub(crate) use whole::{Wanted, group_of, may_be_cut};
 
@@ -65,12 +69,16 @@ pub struct IndexName(String);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexDefinition {
     name: IndexName,
+    /// Empty if there are `tenant_rows`.
     prefix: Bytes,
+    tenant_rows: Option<TenantRows>,
     /// The only extractor, or that of the first field.
     extractor: Extractor,
     /// Empty if the index has the values of a single extractor as they are.
     fields: Vec<IndexField>,
     unique: bool,
+    /// Only if the index is unique and has `tenant_rows`.
+    is_unique_per_tenant: bool,
 }
 
 /// How an index finds the values of a record.
@@ -162,9 +170,11 @@ impl IndexDefinition {
         Ok(Self {
             name,
             prefix,
+            tenant_rows: None,
             extractor,
             fields: Vec::new(),
             unique,
+            is_unique_per_tenant: false,
         })
     }
 
@@ -207,6 +217,34 @@ impl IndexDefinition {
         }
     }
 
+    /// Returns the definition of an index that covers these rows in place of a prefix. It needs machine version 12. `among`
+    /// matters only if the index is unique.
+    #[must_use]
+    pub fn of_tenants(self, rows: TenantRows, among: UniqueAmong) -> Self {
+        Self {
+            prefix: Bytes::new(),
+            tenant_rows: Some(rows),
+            is_unique_per_tenant: self.unique && among == UniqueAmong::OneTenant,
+            ..self
+        }
+    }
+
+    /// Returns the definition for a reader that knows only prefixes. An index of all tenants gets one such as `*:route:`, so
+    /// that the reader does not take it for an index of all keys.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_pattern_as_prefix(&self) -> Self {
+        let Some(rows) = &self.tenant_rows else {
+            return self.clone();
+        };
+        Self {
+            prefix: rows.pattern().into(),
+            tenant_rows: None,
+            is_unique_per_tenant: false,
+            ..self.clone()
+        }
+    }
+
     /// Returns whether the index reads text values as JSON.
     #[must_use]
     pub fn reads_json(&self) -> bool {
@@ -219,10 +257,26 @@ impl IndexDefinition {
         &self.name
     }
 
-    /// Returns the prefix of the indexed keys; empty for all keys.
+    /// Returns the prefix of the indexed keys; empty for all keys, and for an index of all tenants.
     #[must_use]
     pub fn prefix(&self) -> &[u8] {
         &self.prefix
+    }
+
+    /// Returns the rows of an index of all tenants.
+    #[must_use]
+    pub const fn tenant_rows(&self) -> Option<&TenantRows> {
+        self.tenant_rows.as_ref()
+    }
+
+    /// Returns whether the index is meant for this key.
+    #[must_use]
+    #[inline]
+    pub fn contains(&self, key: &[u8]) -> bool {
+        match &self.tenant_rows {
+            Some(rows) => rows.contains(key),
+            None => key.starts_with(&self.prefix),
+        }
     }
 
     /// Returns how the values of a record are found: with several fields, those of the first one.
@@ -274,6 +328,12 @@ impl IndexDefinition {
     #[must_use]
     pub const fn is_unique(&self) -> bool {
         self.unique
+    }
+
+    /// Returns whether the index is unique only within each tenant: records of different tenants may share a value.
+    #[must_use]
+    pub const fn is_unique_per_tenant(&self) -> bool {
+        self.is_unique_per_tenant
     }
 }
 
@@ -410,7 +470,7 @@ impl Index {
     /// Returns whether the index has entries for a key whose record was written at `written`. The entries
     /// depend on nothing else, so a restore can derive them.
     pub(crate) fn covers(&self, key: &[u8], written: Revision) -> bool {
-        key.starts_with(self.definition.prefix())
+        self.definition.contains(key)
             && match &self.fill {
                 Fill::Failed { .. } | Fill::NoRoom { .. } | Fill::TooLarge { .. } => false,
                 Fill::Complete => true,
@@ -443,33 +503,9 @@ impl Index {
         matches!(self.fill, Fill::Upto { .. })
     }
 
-    /// Returns the range of the indexed keys.
+    /// Returns a range that has all indexed keys.
     pub(crate) fn range(&self) -> KeyRange {
         KeyRange::prefix(self.definition.prefix.clone())
-    }
-
-    /// Returns the key of a record other than that of `key` that has `value`. Ignores records for which
-    /// `is_ignored` returns true.
-    pub(crate) fn holder(
-        &self,
-        value: &[u8],
-        key: &[u8],
-        is_ignored: impl Fn(&[u8]) -> bool,
-    ) -> Option<&[u8]> {
-        // No encoded value is a prefix of another, so these entries have exactly this value.
-        let entries = self.entries.prefix(value);
-        let mut holders = entries.map(|(entry, _)| entry.get(value.len()..).unwrap_or_default());
-        holders.find(|holder| *holder != key && !is_ignored(holder))
-    }
-
-    /// Returns the values of a record that no other record may have.
-    pub(crate) fn unique_values(&self, values: BTreeSet<Vec<u8>>) -> impl Iterator<Item = Vec<u8>> {
-        values.into_iter().filter(|value| self.must_be_unique(value))
-    }
-
-    /// As in SQL, tuples with a null differ from each other.
-    pub(crate) fn must_be_unique(&self, value: &[u8]) -> bool {
-        self.definition.unique && is_value(value) && !extract::has_null(value)
     }
 
     /// Returns whether these values of a record are incomplete, and the index must not omit any.

@@ -450,6 +450,7 @@ fn check_indexes(state: &State) -> Result<(), Violation> {
             hold("I20", !index.refuses(&found), || {
                 format!("{} omits values", index.definition.name())
             })?;
+            let rivals = index.rivals(key, state.version.version);
             for value in found {
                 let mut entry = value.clone();
                 entry.extend_from_slice(key);
@@ -458,7 +459,7 @@ fn check_indexes(state: &State) -> Result<(), Violation> {
                 expected.insert(entry);
                 hold(
                     "I20",
-                    !index.must_be_unique(&value) || values.insert(value),
+                    !index.must_be_unique(&value) || rivals.is_none() || values.insert((rivals, value)),
                     || format!("{} has a value twice", index.definition.name()),
                 )?;
             }

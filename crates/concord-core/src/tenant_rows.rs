@@ -12,8 +12,9 @@ use crate::key::KeyRange;
 use crate::limits::KEY_BYTES_MAX;
 use crate::tree::prefix_end;
 
-/// The namespaces of the recipes. No tenant has such an id.
-pub const RECIPE_NAMESPACES: [&str; 9] = [
+/// The namespaces of the queues and the recipes. No tenant has such an id.
+const RECIPE_NAMESPACES: [&str; 10] = [
+    "@queue",
     "barrier",
     "double-barrier",
     "election",
@@ -24,9 +25,6 @@ pub const RECIPE_NAMESPACES: [&str; 9] = [
     "sequence",
     "service",
 ];
-
-/// The namespace of the queues. It is no valid tenant id.
-const QUEUE_NAMESPACE: &str = "@queue";
 
 /// The maximum length of a tenant id.
 const TENANT_ID_BYTES_MAX: usize = 121;
@@ -57,9 +55,9 @@ pub enum InvalidTenantRows {
     /// The prefix is too long.
     #[error("the prefix of a table of all tenants must have at most {PREFIX_BYTES_MAX} bytes")]
     TooLong,
-    /// The table would contain keys of a recipe, or lie among them.
+    /// The table would contain keys of a queue or a recipe, or lie among them.
     #[error(
-        "a table of all tenants cannot have this prefix, because the keys `TENANT:{namespace}:` belong to a recipe"
+        "a table of all tenants cannot have this prefix, because the keys `TENANT:{namespace}:` belong to queues or recipes"
     )]
     Recipe {
         /// The namespace of the recipe, such as `lock`.
@@ -93,6 +91,12 @@ impl TenantRows {
         &self.prefix
     }
 
+    /// Returns the beginning of the keys as a pattern, such as `*:route:`.
+    #[must_use]
+    pub fn pattern(&self) -> Vec<u8> {
+        [b"*:".as_slice(), self.prefix()].concat()
+    }
+
     /// Returns whether a key is a row. For the beginning of a key, that is whether all keys with this beginning are rows.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
@@ -115,6 +119,21 @@ impl TenantRows {
         };
         let table = range.start().strip_suffix(id).and_then(prefix_end);
         table.is_some_and(|table| range.end().is_some_and(|end| end <= table.as_slice()))
+    }
+
+    /// Returns whether a range can contain a row. It is exact for a range within one namespace, and true for any other.
+    #[must_use]
+    pub fn reaches(&self, range: &KeyRange) -> bool {
+        let start = range.start();
+        let colon = start.iter().position(|byte| *byte == b':');
+        let Some(namespace) = colon.and_then(|colon| start.get(..=colon)) else {
+            return !range.is_empty();
+        };
+        if range.intersection(&KeyRange::prefix(namespace.to_vec())) != *range {
+            return !range.is_empty();
+        }
+        let table = KeyRange::prefix([namespace, self.prefix()].concat());
+        self.contains(table.start()) && !range.intersection(&table).is_empty()
     }
 
     /// Returns where a scan continues after a key that is no row: no key between the two is a row. `None` if no row can follow.
@@ -145,18 +164,20 @@ impl fmt::Display for TenantRows {
 /// Returns whether a key belongs to a queue or a recipe, also to one of a tenant: it has their prefix, a name and `#`.
 #[must_use]
 pub fn is_recipe_key(key: &[u8]) -> bool {
-    let has_name = |rest: &[u8]| rest.first() != Some(&b'#') && rest.contains(&b'#');
-    if let Some(rest) = after_namespace(key, QUEUE_NAMESPACE) {
-        return has_name(rest);
-    }
-    let key = split_tenant(key).map_or(key, |(_, rest)| rest);
-    RECIPE_NAMESPACES
-        .iter()
-        .any(|namespace| after_namespace(key, namespace).is_some_and(has_name))
+    recipe_of(key).is_some()
+}
+
+/// Returns the beginning of such a key up to its first `#`. All keys with this beginning belong to the same queue or recipe.
+pub(crate) fn recipe_of(key: &[u8]) -> Option<&[u8]> {
+    let beginning = key.get(..=key.iter().position(|byte| *byte == b'#')?)?;
+    let rest = split_tenant(beginning).map_or(beginning, |(_, rest)| rest);
+    let mut namespaces = RECIPE_NAMESPACES.iter();
+    let name = namespaces.find_map(|namespace| after_namespace(rest, namespace))?;
+    (name != b"#").then_some(beginning)
 }
 
 /// Returns the tenant id before the first `:` of a key, and what follows that; `None` if the key begins with no valid id.
-pub(crate) fn split_tenant(key: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_tenant(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let (tenant, rest) = key.split_at_checked(tenant_id_len(key))?;
     let rest = rest.strip_prefix(b":")?;
     let is_reserved = RECIPE_NAMESPACES.iter().any(|id| id.as_bytes() == tenant);
@@ -214,7 +235,7 @@ mod tests {
 
     #[test]
     fn table_that_overlaps_a_recipe_is_refused() {
-        for prefix in ["", "lo", "lock", "lock:", "lock:a:", "service:"] {
+        for prefix in ["", "lo", "lock", "lock:", "lock:a:", "service:", "@queue:"] {
             let refused = TenantRows::new(prefix).unwrap_err();
             assert!(matches!(refused, InvalidTenantRows::Recipe { .. }), "{prefix}");
         }
@@ -280,10 +301,20 @@ mod tests {
     }
 
     #[test]
+    fn range_of_another_table_is_not_reached() {
+        for prefix in ["", "a", "a:", "a:route:", "a:route:1"] {
+            assert!(routes().reaches(&KeyRange::prefix(prefix)), "{prefix}");
+        }
+        for prefix in ["a:user:", "lock:route:", "_a:route:", "a:b:route:"] {
+            assert!(!routes().reaches(&KeyRange::prefix(prefix)), "{prefix}");
+        }
+    }
+
+    #[test]
     fn key_of_a_recipe_has_its_prefix_a_name_and_a_hash() {
         for key in [
             "@queue:mail#job#1",
-            "@queue:acme#mail#job#1",
+            "acme:@queue:mail#job#1",
             "service:web#1",
             "acme:service:web#1",
             "lock:a:b#",
@@ -298,7 +329,7 @@ mod tests {
             "user:a#1",
             "@queue:mail",
         ];
-        for key in others.into_iter().chain(["acme:@queue:mail#1", "@a:lock:a#1"]) {
+        for key in others.into_iter().chain(["a:b:@queue:mail#1", "@a:lock:a#1"]) {
             assert!(!is_recipe_key(key.as_bytes()), "{key}");
         }
     }

@@ -31,7 +31,7 @@ impl MachineVersion {
     /// The version of a state that was never raised.
     pub const BASE: Self = Self(1);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(11);
+    pub const NEWEST: Self = Self(12);
     /// The first version whose state contains the version itself.
     pub(crate) const KEEPS_VERSION: Self = Self(2);
     /// The first version in which leases survive a stop of the cluster
@@ -56,6 +56,9 @@ impl MachineVersion {
     /// The first version in which a cluster records that it is protected, a new tenant takes no keys unasked, and arithmetic
     /// mixes integers and fractions.
     pub const ELEVENTH: Self = Self(11);
+    /// The first version with indexes of all tenants, and in which a unique index without a prefix takes no key of a queue or
+    /// a recipe for a duplicate.
+    pub const TWELFTH: Self = Self(12);
 
     /// Wraps a number.
     #[must_use]
@@ -186,6 +189,12 @@ pub const SUPPORTED: &[Features] = &[
         release: Release::new(0, 12, 0),
         what: "a protected cluster stays protected, a new tenant takes existing keys only if it adopts them, and arithmetic \
                mixes integers and fractions",
+    },
+    Features {
+        version: MachineVersion::TWELFTH,
+        release: Release::new(0, 13, 0),
+        what: "one index covers a table of all tenants, and a unique index without a prefix takes no key of a queue or a recipe \
+               for a duplicate",
     },
 ];
 

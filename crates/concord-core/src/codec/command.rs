@@ -45,6 +45,7 @@ const FIFTH: u8 = MachineVersion::FIFTH.get();
 const SIXTH: u8 = MachineVersion::SIXTH.get();
 const TENTH: u8 = MachineVersion::TENTH.get();
 const ELEVENTH: u8 = MachineVersion::ELEVENTH.get();
+const TWELFTH: u8 = MachineVersion::TWELFTH.get();
 
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
@@ -249,11 +250,22 @@ impl Command {
         {
             *version = SIXTH;
         }
+        if self.needs_twelfth()
+            && let Some(version) = out.get_mut(start)
+        {
+            *version = TWELFTH;
+        }
     }
 
     #[inline]
     fn needs_sixth(&self) -> bool {
         matches!(self, Self::CreateIndex { definition, .. } if definition.has_fields())
+            && !self.needs_twelfth()
+    }
+
+    #[inline]
+    fn needs_twelfth(&self) -> bool {
+        matches!(self, Self::CreateIndex { definition, .. } if definition.tenant_rows().is_some())
     }
 
     #[inline]
@@ -389,7 +401,10 @@ impl Command {
         let command = Self::read(&mut reader, bytes, machine, (version, code))?;
         reader.end()?;
         // I24: an older program finds the parts of a later version malformed, too.
-        if version == FOURTH && !command.needs_fourth() || (version == SIXTH) != command.needs_sixth() {
+        if version == FOURTH && !command.needs_fourth()
+            || (version == SIXTH) != command.needs_sixth()
+            || (version == TWELFTH) != command.needs_twelfth()
+        {
             return Err(reader
                 .error("request states another version than it needs")
                 .into());
@@ -479,7 +494,7 @@ fn kind(reader: &mut Reader<'_>, machine: MachineVersion) -> Result<(u8, u8), Co
     let can_read_json = matches!(code, PUT | DELETE | TXN | DELETE_WHERE | CREATE_INDEX);
     if since(code) == Some(MachineVersion::new(version))
         || version == FOURTH && can_read_json
-        || version == SIXTH && code == CREATE_INDEX
+        || matches!(version, SIXTH | TWELFTH) && code == CREATE_INDEX
         || version == ELEVENTH && code == EDIT_POLICY
     {
         Ok((version, code))

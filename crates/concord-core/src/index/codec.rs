@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Extractor, Fill, Index, IndexDefinition, IndexField, IndexName, PathStep};
+use super::{Extractor, Fill, Index, IndexDefinition, IndexField, IndexName, PathStep, UniqueAmong};
 use crate::codec::DecodeError;
 use crate::codec::reader::Reader;
 use crate::codec::writer;
@@ -14,6 +14,7 @@ use crate::expr::Expression;
 use crate::ids::Revision;
 use crate::key::Key;
 use crate::limits::INDEX_FIELDS_MAX;
+use crate::tenant_rows::TenantRows;
 use crate::tree::Tree;
 
 const PATH: u8 = 0;
@@ -21,6 +22,10 @@ const UNIQUE: u8 = 0x01;
 const EXPRESSION: u8 = 0x02;
 const JSON_PATH: u8 = 0x04;
 const FIELDS: u8 = 0x08;
+/// The prefix follows the id of any tenant.
+const TENANTS: u8 = 0x10;
+/// Only together with [`UNIQUE`] and [`TENANTS`].
+const PER_TENANT: u8 = 0x20;
 /// In the flags of a field.
 const LOWER: u8 = 0x01;
 
@@ -58,16 +63,19 @@ impl IndexDefinition {
         } else {
             extractor(&self.extractor)
         };
-        out.push(unique | kind);
+        let tenants = if self.tenant_rows.is_some() { TENANTS } else { 0 };
+        let per_tenant = if self.is_unique_per_tenant { PER_TENANT } else { 0 };
+        out.push(unique | kind | tenants | per_tenant);
         self.name.encode(out);
-        writer::bytes(&self.prefix, out);
+        writer::bytes(self.tenant_rows().map_or(self.prefix(), TenantRows::prefix), out);
         writer::bytes(&body, out);
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let flags = reader.u8()?;
-        let kind = flags & !UNIQUE;
-        if !matches!(kind, PATH | EXPRESSION | JSON_PATH | FIELDS) {
+        let kind = flags & !(UNIQUE | TENANTS | PER_TENANT);
+        let is_misplaced = flags & PER_TENANT != 0 && flags & (UNIQUE | TENANTS) != UNIQUE | TENANTS;
+        if !matches!(kind, PATH | EXPRESSION | JSON_PATH | FIELDS) || is_misplaced {
             return Err(reader.error("unknown index flags"));
         }
         let name = IndexName::decode(reader)?;
@@ -90,7 +98,15 @@ impl IndexDefinition {
             offset,
         })?;
         reader.check_json(|| definition.reads_json())?;
-        Ok(definition)
+        if flags & TENANTS == 0 {
+            return Ok(definition);
+        }
+        let rows = TenantRows::new(definition.prefix.clone()).map_err(|_| reader.error("invalid index"))?;
+        let among = match flags & PER_TENANT {
+            0 => UniqueAmong::AllTenants,
+            _ => UniqueAmong::OneTenant,
+        };
+        Ok(definition.of_tenants(rows, among))
     }
 }
 
@@ -187,7 +203,8 @@ impl Index {
         let since = Revision::new(reader.number()?);
         let first = reader.u8()?;
         let is_exact = matches!(first, EXACT | MIXED);
-        if definition.has_fields() && !is_exact || first == MIXED && !definition.has_arithmetic() {
+        let must_be_exact = definition.has_fields() || definition.tenant_rows().is_some();
+        if must_be_exact && !is_exact || first == MIXED && !definition.has_arithmetic() {
             return Err(reader.error("unknown index flags"));
         }
         let fill = match if is_exact { reader.u8()? } else { first } {

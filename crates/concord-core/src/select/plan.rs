@@ -188,7 +188,10 @@ fn by_index<'a>(
 fn is_usable(state: &State, index: &Index, keys: &KeyRange) -> bool {
     matches!(index.fill, Fill::Complete)
         && !index.is_outdated(state.arithmetic())
-        && is_within(keys, index.definition.prefix())
+        && match index.definition.tenant_rows() {
+            Some(rows) => rows.contains_range(keys),
+            None => is_within(keys, index.definition.prefix()),
+        }
 }
 
 /// The preference among accesses that visit the same number of records.

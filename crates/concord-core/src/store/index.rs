@@ -140,6 +140,7 @@ impl Store {
         {
             return None;
         }
+        let machine = self.state.version.version;
         let mut taken = BTreeMap::new();
         for (key, header, value) in writes {
             let record = RecordRef::staged(key, header, value);
@@ -153,9 +154,12 @@ impl Store {
                 if index.refuses(&values) {
                     return Some((name.clone(), Fill::TooLarge { at: owned(key) }));
                 }
+                let Some(rivals) = index.rivals(key, machine) else {
+                    continue;
+                };
                 for value in index.unique_values(values) {
-                    let stored = index.holder(&value, key, &is_rewritten);
-                    if let Some(holder) = stored.or_else(|| taken.insert((place, value), key)) {
+                    let stored = index.holder(&value, key, machine, &is_rewritten);
+                    if let Some(holder) = stored.or_else(|| taken.insert((place, rivals, value), key)) {
                         return Some((name.clone(), index.duplicate(key, holder)));
                     }
                 }
@@ -226,12 +230,13 @@ impl Store {
         if !self.is_filling_indexes() {
             return;
         }
+        let machine = self.state.version.version;
         for place in 0..self.state.indexes.len() {
             // An index that fails leaves its room to the next one.
             let room = self.room_bytes();
             let State { live, indexes, .. } = &mut self.state;
             if let Some(index) = Arc::make_mut(indexes).get_mut(place) {
-                fill(index, live, &mut keys, &mut bytes, room);
+                fill(index, live, machine, &mut keys, &mut bytes, room);
             }
         }
     }
@@ -243,7 +248,14 @@ impl Store {
 
 /// Continues to fill an index until the budget of `keys` or `bytes` is used up. The index fails if its new
 /// entries need more than `room`.
-fn fill(index: &mut Index, live: &Tree, keys: &mut usize, bytes: &mut usize, mut room: u64) {
+fn fill(
+    index: &mut Index,
+    live: &Tree,
+    machine: MachineVersion,
+    keys: &mut usize,
+    bytes: &mut usize,
+    mut room: u64,
+) {
     let Fill::Upto { key: upto, visited } = &index.fill else {
         return;
     };
@@ -268,12 +280,15 @@ fn fill(index: &mut Index, live: &Tree, keys: &mut usize, bytes: &mut usize, mut
         // A restored backup can contain any number.
         visited = visited.saturating_add(1);
         last = Some(key);
+        if !index.definition.contains(key) {
+            continue;
+        }
         // Records written since the index was created have their entries already.
         let record = RecordRef::new(key, VersionCell::alone(cell));
         let Some(record) = record.filter(|record| record.mod_revision() <= index.since) else {
             continue;
         };
-        if let Err(failure) = add(index, &record, &mut room) {
+        if let Err(failure) = add(index, &record, machine, &mut room) {
             return index.fail(failure);
         }
     }
@@ -281,7 +296,12 @@ fn fill(index: &mut Index, live: &Tree, keys: &mut usize, bytes: &mut usize, mut
 }
 
 /// Adds the entries of an existing record to an index that is being filled.
-fn add(index: &mut Index, record: &RecordRef<'_>, room: &mut u64) -> Result<(), Fill> {
+fn add(
+    index: &mut Index,
+    record: &RecordRef<'_>,
+    machine: MachineVersion,
+    room: &mut u64,
+) -> Result<(), Fill> {
     let (key, values) = (record.key(), index.values(&scope(record)));
     if index.refuses(&values) {
         return Err(Fill::TooLarge { at: owned(key) });
@@ -289,7 +309,7 @@ fn add(index: &mut Index, record: &RecordRef<'_>, room: &mut u64) -> Result<(), 
     index.valued += usize::from(is_valued(&values));
     for value in &values {
         if index.must_be_unique(value)
-            && let Some(holder) = index.holder(value, key, |_| false)
+            && let Some(holder) = index.holder(value, key, machine, |_| false)
         {
             return Err(index.duplicate(key, holder));
         }

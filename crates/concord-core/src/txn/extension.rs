@@ -131,7 +131,10 @@ impl ReadView {
 
 impl Index {
     pub(crate) fn reaches(&self, keys: &KeyRange) -> bool {
-        !self.range().intersection(keys).is_empty()
+        match self.definition.tenant_rows() {
+            Some(rows) => rows.reaches(keys),
+            None => !self.range().intersection(keys).is_empty(),
+        }
     }
 
     pub(crate) fn fingerprint(&self) -> u128 {

@@ -95,16 +95,22 @@ impl ReadView {
         shows: impl Fn(&[u8]) -> bool,
     ) -> Option<&'a [u8]> {
         let index = self.find_index(name)?;
+        let machine = self.version().version;
         let (mut written, mut twin) = (BTreeMap::new(), None);
         for record in self.staged(writes).filter(|record| covers(index, record)) {
+            let Some(rivals) = index.rivals(record.key(), machine) else {
+                continue;
+            };
             for value in index.unique_values(index.values(&scope(&record))) {
-                let holder = index.holder(&value, record.key(), |key| {
+                let holder = index.holder(&value, record.key(), machine, |key| {
                     writes.contains_key(key) || !shows(key)
                 });
                 if holder.is_some() {
                     return holder;
                 }
-                twin = twin.or(written.insert(value, record.key()).filter(|key| shows(key)));
+                twin = twin.or(written
+                    .insert((rivals, value), record.key())
+                    .filter(|key| shows(key)));
             }
         }
         twin

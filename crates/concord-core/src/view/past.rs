@@ -43,7 +43,8 @@ pub(crate) fn records<'a>(
     })
 }
 
-fn steps<'a>(
+/// Returns what [`walk`] visits.
+pub(super) fn steps<'a>(
     state: &'a State,
     bounds: (Bound<&[u8]>, Bound<&[u8]>),
     direction: Direction,

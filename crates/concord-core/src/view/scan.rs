@@ -1,6 +1,7 @@
 //! Scans: a range of keys in either direction, in pages, at one revision.
 
 mod count;
+mod tenants;
 
 use alloc::vec::Vec;
 use core::ops::{Bound, ControlFlow};

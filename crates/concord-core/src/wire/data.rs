@@ -17,6 +17,7 @@ use crate::record::Record;
 use crate::reply::Reply;
 use crate::settings::{Compaction, Settings};
 use crate::subscription::SubscriptionName;
+use crate::tenant_rows::TenantRows;
 use crate::txn::extension::IndexRules;
 use crate::value::{Value, ValueFormat};
 use crate::view::{
@@ -40,6 +41,7 @@ wire_as! {
         });
     Value as (ValueFormat, Bytes): |value| (value.format(), value.bytes().clone()),
         |(format, bytes)| Value::new(format, bytes).ok();
+    TenantRows as Bytes: |rows| Bytes::copy_from_slice(rows.prefix()), |prefix| TenantRows::new(prefix).ok();
     IndexName as String: |name| name.as_str().into(), |name| IndexName::new(&name).ok();
     SubscriptionName as String: |name| name.as_str().into(), |name| SubscriptionName::new(&name).ok();
     PrincipalId as Bytes: |id| Bytes::copy_from_slice(id.as_bytes()), |bytes| PrincipalId::new(&bytes).ok();

@@ -453,6 +453,9 @@ impl StoreRestorer {
         if index.has_mixed_arithmetic() && self.state.version.version < MachineVersion::ELEVENTH {
             return Err(malformed("unknown index progress"));
         }
+        if index.definition.tenant_rows().is_some() && self.state.version.version < MachineVersion::TWELFTH {
+            return Err(malformed("unknown index flags"));
+        }
         if index.since > self.state.revision {
             return Err(malformed("index is newer than the snapshot"));
         }
