@@ -4,6 +4,7 @@ import random
 
 import pytest
 from processes import in_parallel
+from relay import rejection
 
 import concord_kv
 
@@ -168,3 +169,19 @@ def test_writes_that_would_vanish_are_errors(db, tmp_path):
         db.transaction(lambda tx: tx.enqueue(concord_kv.open(tmp_path / "other").queue("mail"), 1))
     with pytest.raises(RuntimeError, match="has ended"):
         db.transaction(lambda tx: tx).put("key", 1)
+
+
+def test_each_read_waits_for_the_rate_of_a_tenant(relay, relayed, remote):
+    remote.put_many({"a": 1, "b": 2, "item:c": 3})
+    reads = []
+
+    def refuse_every_other_read(path, _body):
+        if "/kv" not in path:
+            return None
+        reads.append(path)
+        return rejection(429, "rate_limited", retry_after_ms=1, retryable=True) if len(reads) % 2 else None
+
+    relay.intercept = refuse_every_other_read
+    relayed.transaction(lambda tx: tx.put("sum", tx.get("a") + tx.get("b") + tx.scan("item:")[0].value))
+    assert remote.get("sum") == 6
+    assert len(reads) == 6
