@@ -166,7 +166,7 @@ async fn the_id_of_a_listed_tenant_is_an_argument_of_the_other_calls() {
 #[tokio::test]
 async fn no_tenant_can_have_the_prefix_that_the_manual_gives_to_an_application() {
     let (db, _) = start().await;
-    let refusal = db.tenants().create("app/flag").await.err();
+    let refusal = db.tenants().create("_app").await.err();
     check(refusal, ErrorKind::InvalidRequest, "tenant id");
     db.shutdown().await.unwrap();
 }
