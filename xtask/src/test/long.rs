@@ -27,7 +27,7 @@ pub(super) const TESTS: &[&str] = &[
     "cli::restores::",
     "cli::saved_files::",
     "cli::starts::the_service_for_tenants_runs_as_one_process_and_as_three",
-    "cli::starts::the_start_with_rust_books_its_order_once_after_the_kill",
+    "cli::starts::the_start_with_rust_follows_its_setting_and_its_instances",
     "cli::tenants::",
     "cli::tls::",
     "cluster::aging::",

@@ -1,8 +1,9 @@
 //! Runs the quick starts for Rust and for the server, and the page of the service. One shell gets each command of their
 //! console blocks, and must print what the page shows. The Python tests run the third quick start.
 
-#[path = "../../examples/orders.rs"]
-mod orders;
+#[expect(dead_code, reason = "the test passes the arguments itself, without `main`")]
+#[path = "../../examples/fleet.rs"]
+mod fleet;
 #[path = "../../examples/settings.rs"]
 mod settings;
 
@@ -21,7 +22,7 @@ use crate::process::{PATIENCE, concord, free_address};
 const RUST: &str = include_str!("../../../../docs/guide/start-rust.md");
 const SERVER: &str = include_str!("../../../../docs/guide/tutorial.md");
 const SERVICE: &str = include_str!("../../../../docs/guide/service.md");
-/// Set in a copy of this test program that is to run the example.
+/// Set in a copy of this test program that is to run the example. It has the arguments of the command.
 const IS_EXAMPLE: &str = "RUNS_THE_EXAMPLE";
 /// The start of the line that follows the output of a command.
 const STATUS: &str = "status ";
@@ -97,6 +98,10 @@ impl Shell {
                 line => printed.push(line),
             }
         };
+        // A process in the background can answer the command after its end.
+        while status == "status 0" && printed.len() < expected.len() {
+            printed.push(self.line());
+        }
         assert_eq!(printed.len(), expected.len(), "{command}: {printed:?}");
         for (line, shown) in printed.iter().zip(expected) {
             // Dots stand for an end that differs in each run.
@@ -120,7 +125,7 @@ impl Drop for Shell {
 /// Writes a script that becomes the example of a test, as `cargo run` does. With the argument `build`, it does nothing.
 fn write_launcher(path: &Path, test: &str) {
     let script = format!(
-        "#!/bin/sh\n[ \"$1\" = build ] || {IS_EXAMPLE}=1 exec '{}' --exact cli::starts::{test} --nocapture --quiet\n",
+        "#!/bin/sh\n[ \"$1\" = build ] || {IS_EXAMPLE}=\"$*\" exec '{}' --exact cli::starts::{test} --nocapture --quiet\n",
         std::env::current_exe().unwrap().display()
     );
     fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -153,19 +158,23 @@ fn the_service_for_tenants_runs_as_one_process_and_as_three() {
 }
 
 #[test]
-fn the_start_with_rust_books_its_order_once_after_the_kill() {
-    if std::env::var_os(IS_EXAMPLE).is_some() {
-        return orders::main().unwrap();
+fn the_start_with_rust_follows_its_setting_and_its_instances() {
+    if let Ok(arguments) = std::env::var(IS_EXAMPLE) {
+        let arguments = Vec::from_iter(arguments.split(' ').skip_while(|word| *word != "--").skip(1));
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        runtime.block_on(fleet::run(&arguments)).unwrap();
+        // The report of the test harness could split a line of the proxy.
+        std::process::exit(0);
     }
     let work = tempfile::tempdir().unwrap();
-    let test = "the_start_with_rust_books_its_order_once_after_the_kill";
+    let test = "the_start_with_rust_follows_its_setting_and_its_instances";
     write_launcher(&work.path().join("cargo"), test);
     Shell::start(work.path()).follow(RUST);
 }
 
 #[test]
 fn the_start_with_rust_shows_the_program_of_the_example() {
-    let example = include_str!("../../examples/orders.rs").replace("pub(crate) ", "");
+    let example = include_str!("../../examples/fleet.rs").replace("pub(crate) ", "");
     let (_, program) = example.split_once(")]\n\n").unwrap();
     assert!(RUST.contains(&format!("```rust,no_run\n{program}```")));
 }
