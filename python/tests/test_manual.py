@@ -104,9 +104,17 @@ def test_the_page_on_rate_limits_runs():
 
 
 def test_the_page_on_keys_runs(db):
-    assert run_page("keys") == ["session:7 is active", "ada has 15", "put user:bob {}"]
+    assert run_page("keys") == ["session:7 is active"]
     # The page on tables gives this form.
     assert [row.key for row in db.scan("invoice:")] == ["invoice:Ada$20Ltd#00000000000000000007"]
+
+
+def test_the_page_on_watches_runs():
+    assert run_page("watches") == ["put user:bob {}"]
+
+
+def test_the_page_on_transactions_runs():
+    assert run_page("transactions") == ["ada has 15"]
 
 
 def test_the_page_on_tests_passes(pytester, monkeypatch):

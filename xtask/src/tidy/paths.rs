@@ -6,7 +6,7 @@
 //! | --- | --- | --- |
 //! | code in a document | starts with a top directory | `crates/concord-core/src/lib.rs` |
 //! | code in a document | has a directory, and ends with `.rs` | `core/batch.rs`, `codec/command.rs` |
-//! | any other file | starts with `docs/`, and ends with `.md` | `docs/guide/rust.md` |
+//! | any other file | starts with `docs/`, and ends with `.md` | `docs/guide/keys.md` |
 //!
 //! An anchor, a quoted heading, a line number or the name of a test can follow a path. Markdown links are in `links`.
 
