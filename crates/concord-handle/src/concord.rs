@@ -76,6 +76,7 @@ mod job_calls;
 mod operation;
 pub(crate) mod request_memory;
 pub(crate) mod retried;
+pub(crate) mod spans;
 mod turns;
 mod weak;
 pub(crate) mod write_id;

@@ -11,6 +11,7 @@ pub(crate) mod link;
 mod lookups;
 mod polls;
 pub(crate) mod scans;
+mod spans;
 mod steps;
 mod subscriptions;
 mod tables;

@@ -29,7 +29,7 @@ use super::call::{NAMED, REPORT, USUAL_BYTES};
 use super::remote::{Remote, decode, unreadable};
 #[cfg(feature = "embedded")]
 use super::report::{self, BrowseRequest, GetHolders, LeaseHolder, ListHeld, NamesAnswer};
-use super::{Concord, by_backend};
+use super::{Concord, by_backend, spans};
 use crate::admin::audit::{AuditPage, ClusterAuditPage, SearchAudit, SearchClusterAudit};
 use crate::admin::backups::{
     BackupInfo, BackupsAnswer, CleanUpBackups, CleanedBackups, CreateBackup, ListBackups, RemoveBackup,

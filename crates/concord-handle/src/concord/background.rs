@@ -29,7 +29,7 @@ pub(crate) use self::backoff::Backoff;
 pub(crate) use self::feeds::FeedReader;
 pub(crate) use self::lease_keeper::{LeaseKeeper, LeaseTrust};
 pub(crate) use self::release::TrackedLease;
-use super::{Chains, Concord, Reservations, Turns, by_backend, carried};
+use super::{Chains, Concord, Reservations, Turns, by_backend, carried, spans};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{OUTAGE_CAUSE_AGE_MAX, OUTAGE_WARNING_INTERVAL, RECIPE_RETRY_PAUSE};
 
@@ -298,6 +298,7 @@ pub async fn detached<T: Send + 'static>(
     request: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, Error> {
     let (sender, receiver) = oneshot::channel();
+    let request = spans::inherited(request);
     tokio::spawn(carried(async move { drop(sender.send(request.await)) }));
     let gone = |_| Error::new(ErrorKind::ShuttingDown, "the runtime is shutting down");
     receiver.await.map_err(gone)

@@ -16,7 +16,7 @@ use super::call::REPORT;
 use super::remote::{Remote, decode};
 #[cfg(feature = "embedded")]
 use super::report;
-use super::{Concord, by_backend};
+use super::{Concord, by_backend, spans};
 use crate::admin::backups::{
     ArchiveStatus, BackupInfo, CleanUpBackups, CleanedBackups, CreateBackup, KeepBackups, ListBackups,
     ListedBackup, RemoveBackup, VerifiedBackup, VerifyBackup,
@@ -81,10 +81,13 @@ impl Backups<'_> {
     ///
     /// Those of a read.
     pub async fn stream(&self) -> Result<BackupStream, Error> {
-        let (name, revision, pieces) = by_backend! { self.concord.answering(),
-            local => report::backups::stream(local, self.consistency).await?,
-            remote => self.stream_from(remote).await?,
-        };
+        let opening = Box::pin(async move {
+            by_backend! { self.concord.answering(),
+                local => report::backups::stream(local, self.consistency).await,
+                remote => self.stream_from(remote).await,
+            }
+        });
+        let (name, revision, pieces) = spans::within("stream_backup", opening).await?;
         Ok(BackupStream {
             name,
             revision,
@@ -116,7 +119,7 @@ impl Backups<'_> {
         // The operation also asks for the archive, which is a second line in the audit log.
         #[cfg(feature = "embedded")]
         if let Ok(node) = self.concord.node() {
-            return report::backups::files(node).await;
+            return spans::within("list_backups", Box::pin(report::backups::files(node))).await;
         }
         let listed = self.run(ListBackups).await?;
         let answered_by = listed.answered_by;
@@ -133,7 +136,7 @@ impl Backups<'_> {
         // The operation also lists the files, which fails while the bucket does.
         #[cfg(feature = "embedded")]
         if let Ok(node) = self.concord.node() {
-            return report::backups::archive(node).await;
+            return spans::within("list_backups", Box::pin(report::backups::archive(node))).await;
         }
         let listed = self.run(ListBackups).await?;
         let answered_by = listed.answered_by;
@@ -284,7 +287,8 @@ impl Backups<'_> {
         dry_run: bool,
     ) -> Result<RestoredBackup, Error> {
         if let Ok(node) = self.concord.node() {
-            return report::restore::of_file(node, path, options, dry_run).await;
+            let restoring = Box::pin(report::restore::of_file(node, path, options, dry_run));
+            return spans::within("restore_backup", restoring).await;
         }
         self.concord
             .restore_from(report::restore::pieces_of(path), options, dry_run)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use concord_core::ids::{LogIndex, NodeId};
 use concord_core::view::StoreSize;
 
-use super::{Concord, by_backend, call};
+use super::{Concord, by_backend, call, spans};
 use crate::admin::health::{CheckHealth, Health};
 use crate::admin::status::{ClusterStatus, GetStatus};
 use crate::cluster::Member;
@@ -45,10 +45,13 @@ impl Concord {
     /// `not_ready`, with the reason, after the timeout. The error is immediate if the node can never become ready:
     /// the cluster rejected it, or it is stopping.
     pub async fn wait_until_ready(&self, timeout: Duration) -> Result<(), Error> {
-        by_backend! { self.answering(),
-            local => local.wait_until_ready(timeout).await,
-            remote => remote.wait_until_ready(timeout).await,
-        }
+        let waiting = Box::pin(async move {
+            by_backend! { self.answering(),
+                local => local.wait_until_ready(timeout).await,
+                remote => remote.wait_until_ready(timeout).await,
+            }
+        });
+        spans::within("wait_until_ready", waiting).await
     }
 
     /// Returns the members that the node knows, in the order of their ids. It works without a quorum. The list can be

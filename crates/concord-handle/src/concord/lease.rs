@@ -19,7 +19,7 @@ use super::convert::ttl_millis;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::write::{Write, WriteKind};
-use super::{Concord, call};
+use super::{Concord, call, spans};
 use crate::answer::Answer;
 use crate::error::{Error, ErrorKind};
 use crate::limits;
@@ -393,7 +393,13 @@ impl HeldLease {
     fn hold(concord: Concord, lease: Leased, asked: Instant) -> Self {
         let Leased { id, ttl, .. } = lease;
         let (sender, held) = watch::channel(Renewal::new(lease, asked));
-        let keeper = tokio::spawn(keep(Renewals::new(&concord, id), id, ttl, asked, sender));
+        let keeper = tokio::spawn(spans::untraced(keep(
+            Renewals::new(&concord, id),
+            id,
+            ttl,
+            asked,
+            sender,
+        )));
         Self {
             concord,
             id,

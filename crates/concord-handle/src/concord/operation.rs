@@ -26,6 +26,11 @@ impl<'a, T> Operation<'a, T> {
         Self(State::Ready(Some(answer)))
     }
 
+    /// Wraps another operation, which records its own failure.
+    pub(super) const fn boxed(future: BoxFuture<'a, T>) -> Self {
+        Self(State::Waiting(future))
+    }
+
     /// Returns the answer if it needed no wait.
     #[cfg(feature = "embedded")]
     pub(super) const fn answer(&self) -> Option<&T> {

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::operation::Operation;
 use super::write::key_of;
-use super::{Concord, by_backend, call};
+use super::{Concord, by_backend, call, spans};
 use crate::answer::{Answer, Entry, Remaining};
 use crate::error::Error;
 use concord_core::options::ReadPlan;
@@ -227,13 +227,14 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Get<'a, K> {
             plan,
             needs,
         } = self;
-        if revision.is_some() {
+        // The table of calls gives a read its span. Only the cache of a guest is not behind that table.
+        if revision.is_some() || (spans::is_on() && !concord.answering().is_remote()) {
             return call::checked(key_of(key), |key| call::get(concord, plan, key, revision));
         }
         by_backend! { concord.answering(),
             local => local.get(plan, key, revision),
             remote => call::checked(key_of(key), |key| match needs {
-                Some(needs) => remote.get_cached(concord, plan, key, needs),
+                Some(needs) => spans::traced("get", move || remote.get_cached(concord, plan, key, needs)),
                 None => call::get(concord, plan, key, None),
             }),
         }
@@ -305,7 +306,7 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Exists<'a, K> {
             plan,
             ..
         } = self.0;
-        if revision.is_some() {
+        if revision.is_some() || spans::is_on() {
             return call::checked(key_of(key), |key| call::exists(concord, plan, key, revision));
         }
         by_backend! { concord.answering(),
@@ -336,6 +337,9 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for GetTtl<'a, K> {
             plan,
             ..
         } = self.0;
+        if spans::is_on() {
+            return call::checked(key_of(key), |key| call::ttl(concord, plan, key, revision));
+        }
         by_backend! { concord.answering(),
             local => local.ttl(plan, key, revision),
             _ => call::checked(key_of(key), |key| call::ttl(concord, plan, key, revision)),

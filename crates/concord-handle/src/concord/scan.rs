@@ -194,11 +194,8 @@ impl<'a> Scan<'a> {
             && self.cursor.is_none()
             && range.intersection(&KeyRange::prefix(prefix.to_owned())) == *range;
         let local = self.concord.local().ok().filter(|_| is_plain)?;
-        Some(
-            local
-                .convert_records(self.plan, (range, *direction), limit, convert)
-                .await,
-        )
+        let reading = std::pin::pin!(local.convert_records(self.plan, (range, *direction), limit, convert));
+        Some(super::spans::within("scan", reading).await)
     }
 
     /// Returns the same scan, continued after `cursor`, which contains the revision.

@@ -43,7 +43,7 @@ use super::bulk::Item;
 use super::condition::Predicate;
 use super::convert::{IntoValue, ttl_millis};
 use super::write::{Stores, Write, WriteKind, key_of, parts, unexpected_reply};
-use super::{Concord, LookupPage, by_backend, call};
+use super::{Concord, LookupPage, by_backend, call, spans};
 use crate::error::Error;
 use concord_value::Doc;
 
@@ -77,10 +77,13 @@ impl Concord {
         request.admit_long_lists();
         let timeout = self.request_timeout();
         let packing = CompressionMode::Configured;
-        let reply = by_backend! { self.answering(),
-            local => local.service().perform(local.caller(), request, packing, timeout).await,
-            remote => remote.read_txn(&request, packing, timeout).await,
-        };
+        let reading = Box::pin(async move {
+            by_backend! { self.answering(),
+                local => local.service().perform(local.caller(), request, packing, timeout).await,
+                remote => remote.read_txn(&request, packing, timeout).await,
+            }
+        });
+        let reply = spans::within("txn", reading).await;
         Transaction::answer(reply?).ok_or_else(unexpected_reply)
     }
 

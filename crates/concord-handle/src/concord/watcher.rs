@@ -13,7 +13,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
 use super::operation::Operation;
 use super::unfinished::Deliveries;
-use super::{Concord, by_backend};
+use super::{Concord, by_backend, spans};
 use crate::error::Error;
 
 /// What a watch reports, and from where on.
@@ -87,7 +87,7 @@ impl Watcher {
         request: WatchRequest,
         orders: Orders,
     ) -> Operation<'_, Result<Self, Error>> {
-        Operation::waiting(async move {
+        let opening = Operation::waiting(async move {
             let deliveries = match &request.source {
                 Source::Subscription(name) => Some(concord.background().unfinished.deliveries(name.clone())),
                 Source::Keys { .. } => None,
@@ -97,7 +97,8 @@ impl Watcher {
                 remote => Open::Remote(remote.watch(plan, request, orders).await?),
             };
             Ok(Self(open, deliveries))
-        })
+        });
+        spans::around(spans::is_on().then_some("watch"), opening)
     }
 
     /// Returns the position after all delivered events. Another watcher can continue from there with

@@ -31,7 +31,7 @@ use super::operation::Operation;
 use super::text_times::{ComparedField, Rows, after_check, with_cause};
 use super::txn::{Transaction, key};
 use super::write_id::identify;
-use super::{Concord, by_backend};
+use super::{Concord, by_backend, spans};
 use crate::answer::{Deleted, Incremented, Touched, Written};
 use crate::error::{Error, ErrorKind};
 use crate::limits::REQUEST_TIMEOUT_MAX;
@@ -127,10 +127,12 @@ impl Concord {
     ) -> Operation<'_, Result<Reply, Error>> {
         let packing = CompressionMode::Configured;
         identify(&mut request);
-        by_backend! { self.answering(),
+        let operation = spans::name_of_write(&request);
+        let reply = by_backend! { self.answering(),
             local => Operation::waiting(local.service().perform(local.caller(), request, packing, timeout)),
             remote => Operation::waiting(remote.write(request, packing, timeout)),
-        }
+        };
+        spans::around(operation, reply)
     }
 
     /// Sends a write that is already complete, as a builder does.
@@ -142,7 +144,11 @@ impl Concord {
         timeout: Duration,
     ) -> Operation<'_, Result<Reply, Error>> {
         identify(&mut request);
-        Operation::waiting(perform(self, Ok(request), packing, timeout))
+        let operation = spans::name_of_write(&request);
+        spans::around(
+            operation,
+            Operation::waiting(perform(self, Ok(request), packing, timeout)),
+        )
     }
 
     pub(crate) fn draft<K>(&self, kind: K) -> Write<'_, K> {
@@ -277,11 +283,13 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             txn.extension = Some(Box::new(extension));
             request.keeps_lifetime = true;
         }
+        let operation = request.as_ref().ok().and_then(spans::name_of_write);
         let reply = perform(concord, request, packing, timeout);
         let answer = Operation::waiting(reply.map(move |reply| {
             let reply = reply.map_err(|error| with_cause(error, &fields))?;
             K::checked_answer(reply, lost)
         }));
+        let answer = spans::around(operation, answer);
         let Some((fields, rows)) = probed else {
             return answer;
         };

@@ -18,8 +18,8 @@ use super::end::End;
 use super::signals::{JobError, cause_of, end_of};
 use super::stored::{Entry, Keys, stopped_key, system_time, worker_key};
 use super::worker::{Shared, outlast};
-use crate::concord::Concord;
 use crate::concord::background::LeaseTrust;
+use crate::concord::{Concord, spans};
 use crate::error::Error;
 use crate::limits::{JOB_CANCEL_GRACE, RECIPE_RETRY_PAUSE};
 use crate::table::{Attempts, Completion, Holder, Tx};
@@ -239,6 +239,7 @@ impl Shared {
             Err(unfit) => return Ok(End::Failed(format!("the job does not fit its type: {unfit}"))),
         };
         drop(value);
-        Ok(work.await.map_or_else(|error| end_of(&error), |()| End::Done))
+        let ended = spans::of_application(work).await;
+        Ok(ended.map_or_else(|error| end_of(&error), |()| End::Done))
     }
 }

@@ -21,7 +21,7 @@ use super::stored::{Entry, worker_key};
 use super::suspects::Group;
 use super::worker::{Shared, outlast};
 use crate::concord::background::{LeaseKeeper, TrackedLease, is_history_lost};
-use crate::concord::{HeldLease, carried};
+use crate::concord::{HeldLease, carried, spans};
 use crate::error::{Error, ErrorKind};
 use crate::limits::RECIPE_RETRY_PAUSE;
 use crate::txn::prefix;
@@ -346,7 +346,7 @@ impl Session {
         self.attempts.claims.insert(claim.id(), Arc::clone(&claim));
         let shared = Arc::clone(&self.shared);
         let attempt = async move { shared.attempt(&claim).await.map(|()| claim.id()) };
-        self.attempts.tasks.spawn(carried(attempt));
+        self.attempts.tasks.spawn(spans::untraced(carried(attempt)));
     }
 
     /// Returns whether a suspect must wait, because another crash would end a quorum that normally survives one.

@@ -15,7 +15,7 @@ use super::end::Retries;
 use super::signals::JobError;
 use super::stored::{Entry, Keys, typed};
 use super::{Queue, dispatch};
-use crate::concord::{Concord, carried};
+use crate::concord::{Concord, carried, spans};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{
     JOB_ATTEMPTS_MAX, JOB_CONCURRENCY_MAX, RECIPE_LOOK_PAUSE, RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT,
@@ -125,7 +125,7 @@ impl<T: DeserializeOwned + Send + 'static> Worker<T> {
             draining,
         };
         // In a task, so that it can return its jobs after this future was dropped.
-        let mut task = tokio::spawn(carried(dispatch::run(Arc::new(shared))));
+        let mut task = tokio::spawn(spans::untraced(carried(dispatch::run(Arc::new(shared)))));
         let ended = tokio::select! {
             biased;
             ended = &mut task => ended,

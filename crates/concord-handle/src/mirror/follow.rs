@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use super::map::Map;
 use super::{Item, Mirror, OpenMirror, Proof, Snapshot, State, Status, is_too_large};
 use crate::concord::background::{Backoff, is_history_lost};
-use crate::concord::carried;
+use crate::concord::{carried, spans};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{
     MIRROR_CHECK_INTERVAL, MIRROR_CHECK_JITTER_MAX, MIRROR_PROGRESS_INTERVAL, MIRROR_RECORD_BYTES,
@@ -63,7 +63,7 @@ where
         seen: draft.snapshot.changes,
     };
     let publisher = Publisher { state, sender };
-    tokio::spawn(carried(async move {
+    tokio::spawn(spans::untraced(carried(async move {
         tokio::select! {
             biased;
             // A mirror without readers does no more work.
@@ -73,7 +73,7 @@ where
                 publisher.set_status(Status::Ended(reason));
             }
         }
-    }));
+    })));
     Ok(mirror)
 }
 

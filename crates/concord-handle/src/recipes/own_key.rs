@@ -12,8 +12,8 @@ use concord_core::key::Key;
 use tokio::sync::watch;
 
 use super::wait_queue::{ends, shared_end};
-use crate::concord::Concord;
 use crate::concord::background::is_history_lost;
+use crate::concord::{Concord, spans};
 use crate::error::Error;
 use crate::limits::{RECIPE_LOOK_PAUSE, WATCH_PROGRESS_MIN};
 
@@ -46,14 +46,14 @@ impl Lookout {
             return Self::Local(own);
         }
         let (sender, receiver) = watch::channel(());
-        tokio::spawn(async move {
+        tokio::spawn(spans::untraced(async move {
             tokio::select! {
                 biased;
                 // Without a guard, the key is of no interest.
                 () = sender.closed() => {}
                 () = own.gone() => {}
             }
-        });
+        }));
         Self::Remote(receiver)
     }
 

@@ -28,7 +28,7 @@ use super::name::{Home, Kind, Place, check_name};
 use super::observer::{self, Holders};
 use super::wait_queue::{Holder, seen_keys};
 use crate::concord::new_lease::NewLease;
-use crate::concord::{Concord, IntoValue, Leased, read_options, takes_plan};
+use crate::concord::{Concord, IntoValue, Leased, read_options, spans, takes_plan};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RECIPE_LOOK_PAUSE, RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
 use crate::txn::{Transacted, Transaction, key};
@@ -408,12 +408,12 @@ impl Registration {
         let entry = registrar.entry.clone();
         let value = Arc::clone(&registrar.value);
         let (sender, state) = watch::channel(RegistrationState::of(&registrar));
-        let keeper = tokio::spawn(async move {
+        let keeper = tokio::spawn(spans::untraced(async move {
             let error = keep(&mut registrar, &sender).await;
             let entry = &registrar.entry;
             entry.concord.log_end("a registration", &entry.key, &error);
             sender.send_replace(RegistrationState::Ended(error));
-        });
+        }));
         Self {
             entry,
             value,

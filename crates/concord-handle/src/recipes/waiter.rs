@@ -21,7 +21,7 @@ use super::queue::{Standing, wait_for_turn};
 use super::wait_queue::{Freshness, Holder, WaitQueue, check_rights, check_sight};
 use crate::concord::background::{TrackedLease, detached};
 use crate::concord::retried::has_write_id;
-use crate::concord::{Concord, HeldLease, carried};
+use crate::concord::{Concord, HeldLease, carried, spans};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
 use crate::txn::{Transaction, When};
@@ -169,11 +169,11 @@ impl Drop for OwnLease {
         self.held.stop_renewals();
         let revocation = self.concord.abandon_lease_in(self.id, self.queue.take());
         let tracked = self.tracked.take();
-        self.runtime.spawn(carried(async move {
+        self.runtime.spawn(spans::untraced(carried(async move {
             revocation.await;
             // A shutdown directly after the drop still revokes the lease.
             drop(tracked);
-        }));
+        })));
     }
 }
 

@@ -31,7 +31,7 @@ macro_rules! operations {
                 type Answer = $numbered_answer;
 
                 fn run(self, db: &Concord, plan: ReadPlan) -> BoxFuture<'_, Reported<Self::Answer>> {
-                    Box::pin(async move {
+                    let request: BoxFuture<'_, Reported<Self::Answer>> = Box::pin(async move {
                         by_backend! { db.answering(),
                             local => $report(local, self, plan).await,
                             remote => {
@@ -41,7 +41,8 @@ macro_rules! operations {
                                 send(remote, call, Kind::$numbered_kind, plan).await
                             },
                         }
-                    })
+                    });
+                    Box::pin(async move { spans::within(&spans::name_of_type(stringify!($numbered)), request).await })
                 }
             }
         )+
@@ -51,7 +52,7 @@ macro_rules! operations {
                 type Answer = $named_answer;
 
                 fn run(self, db: &Concord, plan: ReadPlan) -> BoxFuture<'_, Reported<Self::Answer>> {
-                    Box::pin(async move {
+                    let request: BoxFuture<'_, Reported<Self::Answer>> = Box::pin(async move {
                         by_backend! { db.answering(),
                             local => $perform(local, self, plan).await,
                             remote => {
@@ -59,7 +60,8 @@ macro_rules! operations {
                                 send(remote, call, Kind::$named_kind, plan).await
                             },
                         }
-                    })
+                    });
+                    Box::pin(async move { spans::within($name, request).await })
                 }
             }
         )+

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use crate::concord::Concord;
 use crate::concord::weak::WeakConcord;
+use crate::concord::{Concord, spans};
 use crate::error::{Error, ErrorKind};
 use crate::limits::SHUTDOWN_RELEASES_MAX;
 
@@ -164,7 +164,7 @@ impl State {
         if self.task.as_ref().is_none_or(JoinHandle::is_finished)
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            self.task = Some(runtime.spawn(keep_retrying(WeakConcord::of(concord))));
+            self.task = Some(runtime.spawn(spans::untraced(keep_retrying(WeakConcord::of(concord)))));
         }
     }
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::concord::Concord;
+use crate::concord::{Concord, spans};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{FEED_KEPT_BYTES, OBSERVER_BURST};
 
@@ -130,7 +130,7 @@ impl Concord {
                     name: name.clone(),
                     all: Arc::clone(feeds),
                     recent,
-                    task: tokio::spawn(publish(states, sender)),
+                    task: tokio::spawn(spans::untraced(publish(states, sender))),
                 });
                 all.insert(name, Arc::downgrade(&feed));
                 feed

@@ -13,7 +13,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::concord::{Concord, HeldLease, by_backend};
+use crate::concord::{Concord, HeldLease, by_backend, spans};
 use crate::error::{Error, ErrorKind};
 use crate::limits::LEASE_MARGIN;
 
@@ -61,7 +61,7 @@ impl LeaseKeeper {
             );
             let runtime =
                 runtime().inspect_err(|error| tracing::warn!(%error, "cannot start the thread for leases"));
-            Some(runtime.ok()?.spawn(work))
+            Some(runtime.ok()?.spawn(spans::untraced(work)))
         };
         let task = db.works_without_this_runtime().then(spawn).flatten();
         Self { task, until, trust }

@@ -15,7 +15,7 @@ use tokio::runtime::{Handle, Id};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::answer::Entry;
-use crate::concord::{Concord, by_backend};
+use crate::concord::{Concord, by_backend, spans};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{REMOTE_OWN_WATCHES_MAX, SHARED_WATCH_CHECK_INTERVAL};
 
@@ -142,14 +142,14 @@ impl Concord {
             state,
         });
         let (concord, prefix, keys) = (shared.concord.clone(), prefix.to_vec(), Arc::clone(&shared.keys));
-        tokio::spawn(async move {
+        tokio::spawn(spans::untraced(async move {
             tokio::select! {
                 biased;
                 // Without subscribers, no event is of interest.
                 () = sender.closed() => {}
                 Err(error) = follow(&concord, &prefix, &keys, &sender) => drop(sender.send_replace(Err(error))),
             }
-        });
+        }));
         all.retain(|shared| shared.strong_count() > 0);
         all.push(Arc::downgrade(&shared));
         shared

@@ -13,7 +13,7 @@ macro_rules! calls {
                 $($plan: ReadPlan,)?
                 $($argument: $type),*
             ) -> Operation<'_, Result<$answer, Error>> {
-                by_backend! { concord.answering(),
+                super::spans::traced(stringify!($name), move || by_backend! { concord.answering(),
                     $local => $run,
                     remote => {
                         let call = remote.encode($number, Kind::$kind, &|_out| {
@@ -22,7 +22,7 @@ macro_rules! calls {
                         });
                         Operation::waiting(remote.send(call, Kind::$kind, own_timeout($number) $(.or(Some($plan.timeout)))?))
                     },
-                }
+                })
             }
         )+
 

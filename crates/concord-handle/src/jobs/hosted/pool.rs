@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::dispatcher::Dispatcher;
 use super::memory::Unit;
 use super::{ClaimToken, HostedWorker};
-use crate::concord::Concord;
+use crate::concord::{Concord, spans};
 use crate::error::Error;
 use crate::jobs::stored::{Entry, Keys};
 use crate::jobs::suspects::Group;
@@ -181,7 +181,9 @@ impl Pool {
         pools.push(Arc::clone(&pool));
         drop(all);
         // A claim is one request against the rate of its tenant, whatever the dispatcher reads for it.
-        tokio::spawn(uncounted(Dispatcher::new(Arc::clone(&pool)).run()));
+        tokio::spawn(spans::untraced(uncounted(
+            Dispatcher::new(Arc::clone(&pool)).run(),
+        )));
         pool
     }
 

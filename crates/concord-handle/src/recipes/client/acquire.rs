@@ -22,7 +22,7 @@ use super::{Held, send, unconfirmed, unreserved, with_lease_of_client};
 use crate::concord::new_lease::NewLease;
 use crate::concord::retried::has_write_id;
 use crate::concord::write_id::with_write_id;
-use crate::concord::{Concord, Leased, carried};
+use crate::concord::{Concord, Leased, carried, spans};
 use crate::error::{Error, ErrorKind};
 use crate::recipes::entrance::{self, Entered};
 use crate::recipes::guard::within;
@@ -165,7 +165,7 @@ impl Drop for Cleanup {
         if let Some((concord, lease)) = self.0.take()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(carried(concord.abandon_lease(lease)));
+            runtime.spawn(spans::untraced(carried(concord.abandon_lease(lease))));
         }
     }
 }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::end::End;
 use super::{Entry, REGISTER, Registry};
-use crate::concord::{Concord, IntoValue, Leased, carried, ttl_millis};
+use crate::concord::{Concord, IntoValue, Leased, carried, spans, ttl_millis};
 use crate::error::{Error, ErrorKind};
 use crate::limits::RECIPE_LOOK_PAUSE;
 use crate::recipes::waiter::OwnLease;
@@ -264,5 +264,7 @@ impl Registrar {
 /// Revokes a lease in the background.
 pub(super) fn abandon(concord: &Concord, lease: LeaseId) {
     let concord = concord.clone();
-    tokio::spawn(carried(async move { concord.abandon_lease(lease).await }));
+    tokio::spawn(spans::untraced(carried(async move {
+        concord.abandon_lease(lease).await
+    })));
 }
