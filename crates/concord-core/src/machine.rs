@@ -279,6 +279,10 @@ pub trait Restorer: Send + 'static {
     /// The machine to rebuild.
     type Machine;
 
+    /// Whether an error of [`Restorer::finish`] means damage. Otherwise the snapshot, whose checksums were correct, is
+    /// one that another version of the program can read.
+    const FAILS_BY_DAMAGE: bool = true;
+
     /// Returns the machine version of the snapshot. It is known after the first chunk, even if that chunk was
     /// rejected.
     fn version(&self) -> ClusterVersion {

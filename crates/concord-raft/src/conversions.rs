@@ -108,7 +108,9 @@ impl From<StorageError> for Error {
     fn from(error: StorageError) -> Self {
         let kind = match &error {
             StorageError::Corrupt { .. } => ErrorKind::Corrupt,
-            StorageError::Version { .. } | StorageError::NewerMachine { .. } => ErrorKind::Unsupported,
+            StorageError::Version { .. }
+            | StorageError::NewerMachine { .. }
+            | StorageError::Unreadable { .. } => ErrorKind::Unsupported,
             StorageError::TooLarge { .. } => ErrorKind::ValueTooLarge,
             StorageError::MissingKey { key_id, .. } => {
                 let failed = Self::new(ErrorKind::BackupFailed, error.to_string());

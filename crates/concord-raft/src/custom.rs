@@ -43,7 +43,9 @@ pub trait StateMachine: Clone + Default + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// What is wrong with the bytes. The node reports it, and does not use the snapshot.
+    /// Why this program cannot use the bytes, for example because a later version has written them. The node has
+    /// checked that they are intact. It changes no file, and stops with this text in [`StartError::TooOld`](crate::StartError::TooOld)
+    /// or [`StopReason::TooOld`](crate::StopReason::TooOld).
     fn restore(snapshot: &[u8]) -> Result<Self, &'static str>;
 }
 
@@ -168,6 +170,8 @@ pub struct SnapshotReader<S> {
 
 impl<S: StateMachine> Restorer for SnapshotReader<S> {
     type Machine = ExactlyOnce<S>;
+
+    const FAILS_BY_DAMAGE: bool = false;
 
     fn feed(&mut self, chunk: &Bytes) -> Result<(), DecodeError> {
         self.bytes.extend_from_slice(chunk);

@@ -56,7 +56,8 @@ pub enum StopReason {
     /// An entry or a snapshot needs a newer machine version than this binary supports. The node stops, because it
     /// would apply later entries differently from the others (I24). An operator must start it with a newer release.
     ///
-    /// A node also stops with this reason if another member runs a release before 0.8.0.
+    /// A node also stops with this reason if another member runs a release before 0.8.0, or if the state machine of the
+    /// application refuses a snapshot.
     #[error("{reason}")]
     TooOld {
         /// What the node found and where, and which release supports it.
@@ -215,7 +216,8 @@ pub enum StartError {
         /// The problem, and what to do.
         reason: String,
     },
-    /// The stored data was written by a newer release. Nothing was written.
+    /// The stored data was written by a newer release, or the state machine of the application refuses its snapshot.
+    /// Nothing was written.
     #[error("{reason}")]
     TooOld {
         /// What the node found and where, and what to do.
@@ -266,7 +268,7 @@ impl From<crate::storage_error::StorageError> for StartError {
             None => error.to_string(),
         };
         match error {
-            E::Version { .. } | E::NewerMachine { .. } => Self::TooOld { reason },
+            E::Version { .. } | E::NewerMachine { .. } | E::Unreadable { .. } => Self::TooOld { reason },
             E::Corrupt { .. } | E::Foreign { .. } => Self::Corrupt { reason },
             E::Locked { .. }
             | E::OtherNode { .. }

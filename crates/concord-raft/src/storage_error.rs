@@ -49,6 +49,18 @@ pub enum StorageError {
         /// The newest machine version that this program supports.
         known: MachineVersion,
     },
+    /// The state machine of the application refuses an intact snapshot. Nothing was changed.
+    #[error(
+        "{} is intact, but the state machine of this program cannot read it: {what}. Start the version of the program \
+         that has written it",
+        file.display()
+    )]
+    Unreadable {
+        /// The file.
+        file: PathBuf,
+        /// The reason that the state machine gives.
+        what: &'static str,
+    },
     /// The file belongs to another data directory or cluster. Nothing was changed.
     #[error("{} belongs to {found:032x}, not to {expected:032x}", file.display())]
     Foreign {
@@ -272,6 +284,7 @@ impl StorageError {
             Self::Corrupt { .. }
             | Self::Version { .. }
             | Self::NewerMachine { .. }
+            | Self::Unreadable { .. }
             | Self::Foreign { .. }
             | Self::MissingKey { .. }
             | Self::Locked { .. }
@@ -338,6 +351,7 @@ impl From<StorageError> for io::Error {
             StorageError::Corrupt { .. }
             | StorageError::Version { .. }
             | StorageError::NewerMachine { .. }
+            | StorageError::Unreadable { .. }
             | StorageError::Foreign { .. }
             | StorageError::HalfRecovered { .. }
             | StorageError::OfEtcd { .. }

@@ -3,9 +3,15 @@
 #[path = "../../examples/counter.rs"]
 mod counter;
 
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use concord_raft::{ReadConsistency, StartMode};
+use concord_net::{ClusterSecret, NetConfig, TcpTransport};
+use concord_raft::custom::{ExactlyOnce, StateMachine};
+use concord_raft::os::{OsClock, OsDisk, OsEntropy};
+use concord_raft::ports::Ports;
+use concord_raft::{DataDirectory, Node, NodeConfig, ReadConsistency, StartError, StartMode};
 use futures::future::join_all;
 use tokio::time::Instant;
 
@@ -69,5 +75,60 @@ async fn a_node_continues_from_its_snapshot_and_its_log() {
         assert_eq!(&*node.propose("add".into(), deadline).await.unwrap(), expected);
         node.shutdown().await;
         serving.shutdown().await;
+    }
+}
+
+/// A version of the counter that does not know its snapshots.
+#[derive(Clone, Default)]
+struct Earlier;
+
+impl StateMachine for Earlier {
+    fn apply(&mut self, _: &[u8]) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn restore(_: &[u8]) -> Result<Self, &'static str> {
+        Err("unknown format")
+    }
+}
+
+async fn start_earlier(data_dir: &Path) -> Result<Node<ExactlyOnce<Earlier>>, StartError> {
+    let secret = ClusterSecret::new(b"the same secret on all nodes".to_vec()).unwrap();
+    let directory = DataDirectory::open(data_dir, None, Arc::new(OsDisk), &OsEntropy).unwrap();
+    let identity = directory.identity();
+    let transport = TcpTransport::new(Arc::new(move || identity.current()), secret, NetConfig::default());
+    let ports = Ports {
+        disk: Arc::new(OsDisk),
+        transport: Arc::new(transport),
+        clock: Arc::new(OsClock),
+        entropy: Arc::new(OsEntropy),
+    };
+    Node::start(NodeConfig::new(data_dir), directory, ports).await
+}
+
+#[tokio::test]
+async fn a_snapshot_that_the_machine_refuses_is_no_damage() {
+    let root = tempfile::tempdir().unwrap();
+    let deadline = Instant::now() + Duration::from_secs(120);
+    for expected in [b"1", b"2"] {
+        let (node, serving) = counter::start(root.path()).await.unwrap();
+        node.form(StartMode::Alone).await.unwrap();
+        assert_eq!(&*node.propose("add".into(), deadline).await.unwrap(), expected);
+        node.snapshot_now().await.unwrap();
+        node.shutdown().await;
+        serving.shutdown().await;
+        drop(node);
+
+        let refused = start_earlier(root.path()).await.err().unwrap();
+        assert!(matches!(refused, StartError::TooOld { .. }), "{refused}");
+        let text = refused.to_string();
+        assert!(
+            text.contains("unknown format") && !text.contains("damaged"),
+            "{text}"
+        );
     }
 }

@@ -129,7 +129,9 @@ impl fmt::Debug for OpenError {
 fn storage_kind(error: &StorageError) -> OpenErrorKind {
     match error {
         StorageError::Locked { .. } => OpenErrorKind::InUse,
-        StorageError::Version { .. } | StorageError::NewerMachine { .. } => OpenErrorKind::NewerVersion,
+        StorageError::Version { .. }
+        | StorageError::NewerMachine { .. }
+        | StorageError::Unreadable { .. } => OpenErrorKind::NewerVersion,
         StorageError::Corrupt { .. } => OpenErrorKind::Corrupt,
         StorageError::Foreign { .. }
         | StorageError::OtherNode { .. }

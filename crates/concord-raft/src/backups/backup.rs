@@ -226,9 +226,7 @@ impl BackupFile {
             versions::check_restored(&restorer, self.path(), M::NEWEST)?;
             fed.map_err(|error| StorageError::corrupt(self.path(), reader.offset(), error.to_string()))?;
         }
-        restorer
-            .finish()
-            .map_err(|error| StorageError::corrupt(self.path(), reader.offset(), error.to_string()))
+        versions::finish_restore(restorer, self.path(), reader.offset())
     }
 
     /// Returns the chunks of the state machine's snapshot in order. Each chunk is checked when it is read, but only

@@ -53,6 +53,21 @@ pub(crate) fn check_restored<R: Restorer>(
     })
 }
 
+/// Completes the machine of a file that was read up to `offset`, and tells damage from a refusal of intact bytes.
+pub(crate) fn finish_restore<R: Restorer>(
+    restorer: R,
+    file: &Path,
+    offset: u64,
+) -> Result<R::Machine, StorageError> {
+    restorer.finish().map_err(|error| match R::FAILS_BY_DAMAGE {
+        true => StorageError::corrupt(file, offset, error.to_string()),
+        false => StorageError::Unreadable {
+            file: file.to_owned(),
+            what: error.what,
+        },
+    })
+}
+
 /// The machine versions and releases of the members, from their latest answers.
 #[derive(Debug)]
 pub(crate) struct Versions {

@@ -147,7 +147,9 @@ impl Files {
     fn failed(&self, error: StorageError) -> io::Error {
         let reason = error.with_cause();
         self.stop.set(match &error {
-            StorageError::Version { .. } | StorageError::NewerMachine { .. } => StopReason::TooOld { reason },
+            StorageError::Version { .. }
+            | StorageError::NewerMachine { .. }
+            | StorageError::Unreadable { .. } => StopReason::TooOld { reason },
             StorageError::Corrupt { .. } | StorageError::Foreign { .. } => StopReason::Corrupt { reason },
             StorageError::Full { .. }
             | StorageError::Io { .. }

@@ -132,6 +132,7 @@ impl Examination {
             }
             StorageError::Version { file, .. }
             | StorageError::NewerMachine { file, .. }
+            | StorageError::Unreadable { file, .. }
             | StorageError::Foreign { file, .. }
             | StorageError::HalfRecovered { directory: file }
             | StorageError::OfEtcd { directory: file }

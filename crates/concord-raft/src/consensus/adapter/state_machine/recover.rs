@@ -210,7 +210,7 @@ fn rebuild<M: Machine>(
         versions::check_restored(&restorer, file.path(), known)?;
         fed.map_err(damaged)?;
     }
-    let mut machine = restorer.finish().map_err(damaged)?;
+    let mut machine = versions::finish_restore(restorer, file.path(), 0)?;
     if mutant!("restart-renews-leases") {
         let now = M::clock_of(&machine.view());
         machine.resume_at(now.plus(Millis::new(1_000)));
