@@ -56,6 +56,21 @@ impl Watched {
     }
 }
 
+/// The end of a token. Its timer also runs while the replicated clock stands still, and that clock can pass the timer.
+struct Expiry {
+    at: Timestamp,
+    timer: Pin<Box<Sleep>>,
+}
+
+impl Expiry {
+    fn of(principal: &Principal, now: Timestamp) -> Option<Self> {
+        let at = principal.expires_at()?;
+        let left = Duration::from_millis(at.since(now).get().max(1));
+        let timer = Box::pin(tokio::time::sleep(left));
+        Some(Self { at, timer })
+    }
+}
+
 /// The caller of a watch, and the keys that it may currently see.
 pub(crate) struct WatchAccess {
     authorizer: Arc<Authorizer>,
@@ -66,8 +81,7 @@ pub(crate) struct WatchAccess {
     sight: KeyVisibility,
     /// The revision of the policy that gives these rights.
     authorized_by: u64,
-    /// A timer for the expiry of the token.
-    end: Option<Pin<Box<Sleep>>>,
+    end: Option<Expiry>,
     /// Counts the watch for the tenant of its caller.
     _share: Option<Share<Box<[u8]>>>,
     /// Records in the audit log for how long the watch is open.
@@ -90,7 +104,7 @@ impl WatchAccess {
             watched: Watched::new(&plan.filter.selector, plan.is_whole),
             sight: seen.sight().clone(),
             authorized_by: seen.view().policy_revision(),
-            end: sleep_until_end(seen.principal(), authorizer.present(seen.view())),
+            end: Expiry::of(seen.principal(), authorizer.present(seen.view())),
             _share: None,
             _audited: None,
         }
@@ -156,28 +170,27 @@ impl WatchAccess {
         let principal = self
             .authorizer
             .authorize(&self.caller, self.watched.read(), view)?;
-        self.end = sleep_until_end(&principal, self.authorizer.present(view));
+        self.end = Expiry::of(&principal, self.authorizer.present(view));
         self.sight = KeyVisibility::of(principal);
         self.authorized_by = view.policy_revision();
         Ok(true)
     }
 
+    /// Returns when the token expires.
+    pub(super) fn expires_at(&self) -> Option<Timestamp> {
+        self.end.as_ref().map(|end| end.at)
+    }
+
     /// Registers the task to be polled when the token expires. Returns an error after that.
     pub(super) fn poll_end(&mut self, view: &ReadView, context: &mut Context<'_>) -> Result<(), Error> {
         while let Some(end) = &mut self.end {
-            if end.as_mut().poll(context).is_pending() {
+            if view.now() < end.at && end.timer.as_mut().poll(context).is_pending() {
                 return Ok(());
             }
             let principal = self.authorizer.principal(&self.caller, view)?;
-            // The replicated clock is behind the timer, so the token is still valid.
-            self.end = sleep_until_end(&principal, self.authorizer.present(view));
+            // The replicated clock is behind the timer, or the login was extended.
+            self.end = Expiry::of(&principal, self.authorizer.present(view));
         }
         Ok(())
     }
-}
-
-fn sleep_until_end(principal: &Principal, now: Timestamp) -> Option<Pin<Box<Sleep>>> {
-    let left = principal.expires_at()?.since(now);
-    let left = Duration::from_millis(left.get().max(1));
-    Some(Box::pin(tokio::time::sleep(left)))
 }

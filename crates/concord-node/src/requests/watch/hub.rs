@@ -1,10 +1,10 @@
 //! The routing task, and the list of watchers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use concord_core::ids::Revision;
+use concord_core::ids::{Revision, Timestamp};
 use concord_core::mutant;
 use concord_core::view::ReadView;
 use concord_query::watch::{Filter, Position, Router};
@@ -54,6 +54,8 @@ pub(super) struct Shared {
 struct Registry {
     router: Router<Arc<Slot>>,
     slots: BTreeMap<u64, Arc<Slot>>,
+    /// When to wake which watcher, by the replicated clock.
+    expiries: BTreeSet<(Timestamp, u64)>,
     filters: SharedFilters,
     next_id: u64,
     is_routing: bool,
@@ -163,6 +165,7 @@ impl Hub {
         Ok(Registration {
             shared: Arc::clone(&self.shared),
             slot,
+            wakes_at: None,
         })
     }
 
@@ -222,10 +225,26 @@ impl Drop for CloseOnDrop {
 pub(super) struct Registration {
     pub(super) shared: Arc<Shared>,
     pub(super) slot: Arc<Slot>,
+    wakes_at: Option<Timestamp>,
+}
+
+impl Registration {
+    /// Wakes the watcher when the replicated clock reaches the expiry of its token.
+    pub(super) fn wake_at(&mut self, expiry: Option<Timestamp>) {
+        if self.wakes_at == expiry {
+            return;
+        }
+        let mut registry = self.shared.registry.lock();
+        if let Some(earlier) = std::mem::replace(&mut self.wakes_at, expiry) {
+            registry.expiries.remove(&(earlier, self.slot.id));
+        }
+        registry.expiries.extend(expiry.map(|at| (at, self.slot.id)));
+    }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
+        self.wake_at(None);
         let mut registry = self.shared.registry.lock();
         registry.router.remove(&self.slot, &self.slot.filter);
         registry.slots.remove(&self.slot.id);
@@ -297,6 +316,12 @@ impl Shared {
             // store.
             registry.policy_revision = view.policy_revision();
             touched.extend(registry.slots.values().cloned());
+        }
+        while let Some(&(at, id)) = registry.expiries.first()
+            && at <= view.now()
+        {
+            registry.expiries.pop_first();
+            touched.extend(registry.slots.get(&id).cloned());
         }
         let (from, latest) = (self.routed(), view.revision());
         if from >= latest {

@@ -63,7 +63,8 @@ pub struct Watcher {
 
 impl Watcher {
     pub(crate) fn open(hub: &Hub, plan: Plan, access: WatchAccess) -> Result<Self, Error> {
-        let registration = hub.open(plan.filter.clone(), plan.after)?;
+        let mut registration = hub.open(plan.filter.clone(), plan.after)?;
+        registration.wake_at(access.expires_at());
         let silence = plan.progress.map(|after| Box::pin(tokio::time::sleep(after)));
         Ok(Self {
             registration,
@@ -125,7 +126,7 @@ impl Watcher {
 
     /// Returns the status of this watcher, for operators.
     pub fn status(&self) -> WatcherStatus {
-        let Registration { shared, slot } = &self.registration;
+        let Registration { shared, slot, .. } = &self.registration;
         slot.status(shared.routed(), shared.latest())
     }
 
@@ -218,7 +219,7 @@ impl Watcher {
             let page = watch::read_shown(view, &plan.filter, Some(shown), plan.with_previous, span, limits)?;
             return Ok(self.registration.shared.pages().share(page));
         }
-        let Registration { shared, slot } = &self.registration;
+        let Registration { shared, slot, .. } = &self.registration;
         shared
             .pages()
             .read(view, (&slot.shared_filter, &plan.filter), span)
@@ -233,6 +234,7 @@ impl Watcher {
         let latest = self.registration.shared.views().load();
         let has_moved = self.access.renew(&latest.view)?;
         self.access.poll_end(&latest.view, context)?;
+        self.registration.wake_at(self.access.expires_at());
         if has_moved && !self.ready.rest().is_empty() {
             let upto = self.position.revision();
             self.reading = self.reading.or(Some((upto, upto)));
