@@ -262,7 +262,10 @@ calls! { local:
     92 Reads tenants_with_services[plan](of_all: bool) -> Vec<String>
         = later!(local.tenants_with_services(plan, of_all));
     93 Reads staleness() -> Duration
-        = Operation::ready(local.service().staleness(local.caller()));
+        = later!(async {
+            local.service().authenticate(local.caller(), local.request_timeout()).await?;
+            local.service().staleness(local.caller())
+        });
     #[cfg_attr(not(any(test, feature = "embedded")), expect(dead_code, reason = "only a guest sends it"))]
     94 Reads poll_position[plan](digest: Bytes, first: Bytes) -> (u64, bool)
         = later!(local.poll_position(plan, digest, first));

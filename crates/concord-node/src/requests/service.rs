@@ -316,22 +316,41 @@ impl Service {
         observed.waited(&read);
         let authorized = self.authorized(caller, request, read?);
         if plan.consistency == ReadConsistency::Eventual
-            && authorized.as_ref().is_err_and(is_refusal)
-            && let Some(snapshot) = self.confirmed(caller, deadline).await
+            && let Err(refused) = &authorized
         {
+            // Boxed, because this case is rare and its future would enlarge every read.
+            let snapshot = Box::pin(self.view_after_refusal(caller, refused.clone(), deadline)).await?;
             return self.authorized(caller, request, snapshot);
         }
         authorized
     }
 
-    /// Returns a current view to authorize a request again. `None` if that cannot change the result or if no such view
-    /// is available.
-    async fn confirmed(&self, caller: &Caller, deadline: Instant) -> Option<Snapshot> {
-        // No policy can change the rights of these callers.
-        if !caller.may_become_known() {
-            return None;
+    /// Returns a current view to authorize a request again, after a possibly stale view has refused it.
+    ///
+    /// Fails with `refused` if no policy can change that. Without a current view it fails with the outage, because a
+    /// client takes a refusal as final, and its token or role may be newer than the policy of this node.
+    async fn view_after_refusal(
+        &self,
+        caller: &Caller,
+        refused: Error,
+        deadline: Instant,
+    ) -> Result<Snapshot, Error> {
+        if !is_refusal(&refused) || !caller.may_become_known() {
+            return Err(refused);
         }
-        self.node.read(FRESH, deadline).await.ok()
+        let unread = match self.node.read(FRESH, deadline).await {
+            Ok(snapshot) => return Ok(snapshot),
+            Err(_) if matches!(caller, Caller::Anonymous) => return Err(refused),
+            Err(unread) => self.error_for(caller, unread.into()),
+        };
+        if refused.kind() == ErrorKind::Unauthorized {
+            return Err(self.undecided(unread));
+        }
+        let message = format!(
+            "this node knows no permission for the request, and cannot ask the leader: {}",
+            unread.message()
+        );
+        Err(unread.with_message(message))
     }
 
     /// Authenticates the caller, before any part of the request is processed.

@@ -20,7 +20,7 @@ use concord_core::{Command, LogIndex, MachineVersion};
 use concord_raft::node::Node;
 use tokio::time::Instant;
 
-use super::{FRESH, Service, is_refusal, number};
+use super::{FRESH, Service, number};
 use crate::error::{Error, ErrorKind};
 use crate::requests::authorizer::{Caller, unauthorized};
 use crate::requests::compression::{self, CompressionMode, Encoding};
@@ -201,14 +201,9 @@ impl Service {
         (refused, request): Refused,
         deadline: Instant,
     ) -> Result<AuthorizedWrite, Error> {
-        if is_refusal(&refused)
-            && let Some(fresh) = self.confirmed(caller, deadline).await
-        {
-            return self
-                .authorize_write(caller, *request, &fresh.view)
-                .map_err(|(refused, _)| refused);
-        }
-        Err(refused)
+        let fresh = self.view_after_refusal(caller, refused, deadline).await?;
+        self.authorize_write(caller, *request, &fresh.view)
+            .map_err(|(refused, _)| refused)
     }
 
     fn authorize_write(
