@@ -10,6 +10,7 @@ mod tests;
 mod variables;
 
 use std::fmt;
+use std::time::Duration;
 
 use self::variables::Variables;
 use crate::concord::Concord;
@@ -109,7 +110,41 @@ impl Setup {
     ///
     /// Those of `Concord::open` or `Concord::connect_with`, and of [`Concord::wait_until_ready`].
     pub async fn start(self) -> Result<Concord, SetupError> {
-        let (concord, patience) = match self {
+        let (concord, timeout) = self.open().await?;
+        when_ready(concord, timeout).await
+    }
+
+    /// Does the same as [`Setup::start`], but a member that has data returns its handle at once, also without a quorum.
+    ///
+    /// The node may not be ready yet. It answers `eventual` reads from its own data, which can lack the latest writes.
+    /// Other requests wait for the cluster until their timeout. Ask `Concord::readiness` for a probe, and await
+    /// [`Concord::wait_until_ready`] before work that needs the cluster, such as [`Concord::ensure_index`].
+    ///
+    /// A handle that could not answer such a read waits as in `start`: a node that has never caught up with its cluster,
+    /// a member whose cluster may have been taken over, and a remote handle.
+    ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), concord_kv::setup::SetupError> {
+    /// let db = concord_kv::setup::Setup::from_env()?.eventual().await?;
+    /// let flags = db.table::<bool>("flag:").mirror().eventual().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Setup::start`].
+    pub async fn eventual(self) -> Result<Concord, SetupError> {
+        let (concord, timeout) = self.open().await?;
+        if concord.answers_from_own_data() {
+            return Ok(concord);
+        }
+        when_ready(concord, timeout).await
+    }
+
+    /// Returns the handle, and how long it may take to become ready.
+    async fn open(self) -> Result<(Concord, Duration), SetupError> {
+        Ok(match self {
             #[cfg(feature = "embedded")]
             Self::Embedded(config) => {
                 let timeout = crate::limits::SETUP_READY_TIMEOUT + config.takeover_after.unwrap_or_default();
@@ -121,22 +156,25 @@ impl Setup {
                 let timeout = concord.request_timeout();
                 (concord, timeout)
             }
-        };
-        let ready = concord.wait_until_ready(patience).await;
-        #[cfg(feature = "embedded")]
-        let ready = match concord.status().ok().and_then(|status| status.epoch) {
-            Some(epoch) if ready.is_err() && epoch.is_beginning => {
-                concord.wait_until_ready(crate::limits::SETUP_LOAD_TIMEOUT).await
-            }
-            _ => ready,
-        };
-        if let Err(error) = ready {
-            // The caller can open the directory again at once. The first error is the cause.
-            drop(concord.shutdown().await);
-            return Err(error.into());
-        }
-        Ok(concord)
+        })
     }
+}
+
+async fn when_ready(concord: Concord, timeout: Duration) -> Result<Concord, SetupError> {
+    let ready = concord.wait_until_ready(timeout).await;
+    #[cfg(feature = "embedded")]
+    let ready = match concord.status().ok().and_then(|status| status.epoch) {
+        Some(epoch) if ready.is_err() && epoch.is_beginning => {
+            concord.wait_until_ready(crate::limits::SETUP_LOAD_TIMEOUT).await
+        }
+        _ => ready,
+    };
+    if let Err(error) = ready {
+        // The caller can open the directory again at once. The first error is the cause.
+        drop(concord.shutdown().await);
+        return Err(error.into());
+    }
+    Ok(concord)
 }
 
 #[cfg(feature = "remote")]

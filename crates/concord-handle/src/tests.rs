@@ -9,6 +9,7 @@ mod index_checks;
 mod lifecycle;
 pub(crate) mod link;
 mod lookups;
+mod outages;
 mod polls;
 pub(crate) mod scans;
 mod spans;

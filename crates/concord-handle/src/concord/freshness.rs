@@ -58,6 +58,17 @@ impl Concord {
         by_backend!(self.answering(), local => local.check_not_cut_off().is_ok(), _ => true)
     }
 
+    /// Returns whether the node of this process answers an `eventual` read now.
+    pub(crate) fn answers_from_own_data(&self) -> bool {
+        by_backend! { self.answering(),
+            local => {
+                let plan = ReadPlan::new(ReadConsistency::Eventual, Duration::ZERO);
+                local.service().node().peek_now(&plan, |_| Some(())).is_some()
+            },
+            _ => false,
+        }
+    }
+
     /// Waits on behalf of a client. Fails with `not_ready` if the node loses its cluster first.
     #[doc(hidden)]
     pub async fn unless_cut_off<T>(&self, wait: impl Future<Output = T>) -> Result<T, Error> {
