@@ -62,6 +62,8 @@ pub(super) const REPORT: u64 = 120;
 pub(super) const STAMPED_GET: u64 = 121;
 /// The number of a named operation of administration: its plan, its name, then its request as JSON.
 pub(super) const NAMED: u64 = 122;
+/// The number of a watch of a table. It is like [`WATCH`], but each batch is followed by the orders of its events.
+pub(super) const ORDERED_WATCH: u64 = 123;
 
 /// What a call does, which decides whether a remote handle may send it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -260,7 +262,10 @@ calls! { local:
     92 Reads tenants_with_services[plan](of_all: bool) -> Vec<String>
         = later!(local.tenants_with_services(plan, of_all));
     93 Reads staleness() -> Duration
-        = Operation::ready(local.service().staleness(local.caller()));
+        = later!(async {
+            local.service().authenticate(local.caller(), local.request_timeout()).await?;
+            local.service().staleness(local.caller())
+        });
     #[cfg_attr(not(any(test, feature = "embedded")), expect(dead_code, reason = "only a guest sends it"))]
     94 Reads poll_position[plan](digest: Bytes, first: Bytes) -> (u64, bool)
         = later!(local.poll_position(plan, digest, first));

@@ -13,7 +13,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
 use super::operation::Operation;
 use super::unfinished::Deliveries;
-use super::{Concord, by_backend};
+use super::{Concord, by_backend, spans};
 use crate::error::Error;
 
 /// What a watch reports, and from where on.
@@ -34,6 +34,13 @@ pub(super) enum Source {
         waits_for_start: bool,
     },
     Subscription(SubscriptionName),
+}
+
+/// Whether a server sends the order of each event within its revision. The node of this process always has it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Orders {
+    Sent,
+    Omitted,
 }
 
 concord_core::wire_structs! {
@@ -78,18 +85,20 @@ impl Watcher {
         concord: &Concord,
         plan: ReadPlan,
         request: WatchRequest,
+        orders: Orders,
     ) -> Operation<'_, Result<Self, Error>> {
-        Operation::waiting(async move {
+        let opening = Operation::waiting(async move {
             let deliveries = match &request.source {
                 Source::Subscription(name) => Some(concord.background().unfinished.deliveries(name.clone())),
                 Source::Keys { .. } => None,
             };
             let open = by_backend! { concord.answering(),
                 local => Open::Local(local.watch(plan, request).await?),
-                remote => Open::Remote(remote.watch(plan, request).await?),
+                remote => Open::Remote(remote.watch(plan, request, orders).await?),
             };
             Ok(Self(open, deliveries))
-        })
+        });
+        spans::around(spans::is_on().then_some("watch"), opening)
     }
 
     /// Returns the position after all delivered events. Another watcher can continue from there with
