@@ -195,7 +195,7 @@ pub(crate) enum Command {
     Watch(Box<WatchArgs>),
     /// Start a program with the keys under some prefixes as environment variables.
     Run(Box<RunArgs>),
-    /// Keep one value in a file, or the keys under some prefixes as JSON, TOML, YAML or .env. Run a command after each change.
+    /// Keep a file current: one value, the keys under some prefixes, or the instances of a service. Run a command after each change.
     Mirror(Box<MirrorArgs>),
     /// Manage leases. When a lease expires, its keys are deleted.
     #[command(subcommand)]

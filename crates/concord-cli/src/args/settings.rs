@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, ArgMatches, Args, Command, FromArgMatches, ValueHint};
 
-use super::{ClientArgs, positive_duration};
+use super::{ClientArgs, LevelArgs, positive_duration};
 
 /// The options that name prefixes.
 #[derive(Debug, Args)]
@@ -86,7 +86,13 @@ pub(crate) struct RunArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("settings").args(["prefix", "optional_prefix", "key"]).multiple(true).required(true)))]
+#[command(group(ArgGroup::new("settings").args(["prefix", "optional_prefix", "key", "service"]).multiple(true).required(true)))]
+#[command(group(
+    ArgGroup::new("of_service")
+        .args(["service", "consistency", "max_staleness"])
+        .multiple(true)
+        .conflicts_with_all(["prefix", "optional_prefix", "key"])
+))]
 pub(crate) struct MirrorArgs {
     /// The file. With prefixes, its name gives the format: .json, .toml, .yaml, .yml or .env.
     #[arg(value_hint = ValueHint::FilePath)]
@@ -96,6 +102,12 @@ pub(crate) struct MirrorArgs {
     /// Write the value of this key byte for byte, whatever the name of the file is.
     #[arg(long, conflicts_with_all = ["prefix", "optional_prefix"])]
     pub(crate) key: Option<String>,
+    /// Write the instances of this service that serve, as `registry watch --output json` prints them. An empty list is
+    /// written too. --consistency and --max-staleness apply only to this option.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) service: Option<String>,
+    #[command(flatten)]
+    pub(crate) level: LevelArgs,
     /// Test each new file with this command before it replaces the old one, for example 'haproxy -c -f {}'. The command
     /// runs without a shell, and {} stands for the new file.
     #[arg(long, value_name = "COMMAND")]

@@ -28,6 +28,7 @@ const FORMS: &[&str] = &[
     "concord import f --prefix a/ --to-prefix b/ --if-absent --prune --dry-run",
     "concord run --prefix a/ --prefix b/ --cache c -- web --port 80",
     "concord mirror a.cfg --key lb/a.cfg --validate=check --validate-timeout 5s",
+    "concord mirror web.json --service web --consistency eventual -- reload",
     "concord run --optional-prefix a/ -- web",
     "concord mirror web.json --prefix a/ --prefix b/ --once -- systemctl reload web",
     "concord members",
@@ -194,6 +195,14 @@ fn what_makes_no_sense_is_refused() {
             ErrorKind::ArgumentConflict,
         ),
         ("concord status --timeout 1.5s", ErrorKind::ValueValidation),
+        (
+            "concord mirror a.json --service web --key k",
+            ErrorKind::ArgumentConflict,
+        ),
+        (
+            "concord mirror a.json --prefix a/ --consistency eventual",
+            ErrorKind::ArgumentConflict,
+        ),
         ("concord delete", ErrorKind::MissingRequiredArgument),
         ("concord cluster promote x", ErrorKind::ValueValidation),
     ] {

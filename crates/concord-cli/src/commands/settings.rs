@@ -1,6 +1,7 @@
 //! Commands that deliver settings to a program: `run` as variables, and `mirror` as a file.
 //!
 //! Both read all prefixes at one revision (`source`), and refuse what is obviously wrong. No message contains a value.
+//! `mirror` also delivers the instances of a service (`service`).
 
 mod cache;
 mod cost;
@@ -10,6 +11,7 @@ mod format;
 mod mirror;
 mod reload;
 mod run;
+mod service;
 mod setting;
 mod source;
 mod tree;

@@ -5,6 +5,7 @@ mod formats;
 mod mirror;
 mod revisions;
 mod run;
+mod service;
 mod shapes;
 
 use std::fs::{self, File};

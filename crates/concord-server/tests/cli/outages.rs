@@ -69,6 +69,11 @@ async fn a_new_process_gets_services_and_settings_from_a_restarted_node_and_catc
 
     let listed = run(node, &["registry", "list", "web", "--consistency", "eventual"]);
     assert!(stdout(&listed).contains("first:1"), "{listed:?}");
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("web.json");
+    let mirror = ["mirror", file.to_str().unwrap(), "--service", "web", "--once"];
+    ok(node, &[&mirror[..], &["--consistency", "eventual"]].concat());
+    assert!(std::fs::read_to_string(&file).unwrap().contains("first:1"));
     let refused = run(node, &["registry", "list", "web", "--timeout", "1s"]);
     assert!(
         !refused.status.success(),

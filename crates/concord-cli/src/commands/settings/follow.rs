@@ -171,7 +171,8 @@ impl Follower {
     }
 }
 
-async fn reaches(time: Option<Instant>) {
+/// Waits until a time. Without one, it never returns.
+pub(super) async fn reaches(time: Option<Instant>) {
     match time {
         Some(time) if time <= Instant::now() => {}
         Some(time) => sleep_until(time).await,

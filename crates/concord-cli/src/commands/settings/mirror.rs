@@ -1,7 +1,7 @@
 //! `concord mirror`: keeps a file current.
 //!
-//! It reads all keys once, and then follows their changes (`follow`). Each new content becomes a candidate, which replaces the
-//! file if it passes the validation. Only then does the command run.
+//! It reads all keys once, and then follows their changes (`follow`), or it observes a service (`service`). Each new content
+//! becomes a candidate, which replaces the file if it passes the validation. Only then does the command run.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -11,13 +11,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_core::value::ValueFormat;
 use concord_kv::Concord;
+use concord_kv::recipes::Instance;
 use concord_value::PackedJson;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::follow::{Follower, Wake};
+use super::follow::{Follower, Wake, reaches};
 use super::format::Format;
 use super::reload::{self, Reload};
+use super::service::{self, Service};
 use super::source::{Snapshot, Source};
 use super::validate::Validation;
 use super::{file, setting};
@@ -39,18 +41,11 @@ const NOTE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// `concord mirror`
 pub(crate) async fn mirror(session: &Session, args: &MirrorArgs) -> Result<(), CliError> {
-    let (source, content) = match &args.key {
-        Some(key) => (Source::of_key(key)?, Content::Value(key)),
-        None => (
-            Source::of_prefixes(&args.keys.prefixes)?,
-            Content::Settings(Format::of(&args.file)?),
-        ),
-    };
+    let subject = Subject::of(&session.db, args)?;
     let changed = Notify::new();
     let mut mirror = Mirror {
         args,
-        source: &source,
-        content,
+        subject: &subject,
         validation: Validation::of(args)?,
         changed: &changed,
         delivered: None,
@@ -96,9 +91,11 @@ async fn once(
     db: &Concord,
     reload: Option<&mut Reload<'_>>,
 ) -> Result<(), CliError> {
-    let snapshot = mirror.source.read(db).await?;
-    let content = mirror.content_of(&snapshot)?;
-    if let Written::Refused(failure) = mirror.write(&content, &snapshot).await? {
+    let version = match mirror.subject {
+        Subject::Keys(source, content) => mirror.version_of(&source.read(db).await?, *content)?,
+        Subject::Service(service) => Version::of_instances(db, &service.read(db).await?)?,
+    };
+    if let Written::Refused(failure) = mirror.write(&version).await? {
         let message = format!("{} stays as it is: {failure}", mirror.args.file.display());
         return Err(CliError::request("invalid_value", message));
     }
@@ -132,7 +129,49 @@ async fn continually(
     }
 }
 
-/// What the file has.
+/// What the file follows.
+enum Subject<'a> {
+    Keys(Source, Content<'a>),
+    Service(Service<'a>),
+}
+
+impl<'a> Subject<'a> {
+    fn of(db: &Concord, args: &'a MirrorArgs) -> Result<Self, CliError> {
+        if let Some(name) = &args.service {
+            return Ok(Self::Service(Service::new(db, name, args)?));
+        }
+        if let Some(key) = &args.key {
+            return Ok(Self::Keys(Source::of_key(key)?, Content::Value(key)));
+        }
+        let source = Source::of_prefixes(&args.keys.prefixes)?;
+        Ok(Self::Keys(source, Content::Settings(Format::of(&args.file)?)))
+    }
+}
+
+/// A content for the file.
+struct Version {
+    content: Bytes,
+    /// What notes call it.
+    name: String,
+    origin: Delivered,
+}
+
+impl Version {
+    fn of_instances(db: &Concord, instances: &[Instance]) -> Result<Self, CliError> {
+        let name = match instances.len() {
+            1 => "1 instance".to_owned(),
+            count => format!("{count} instances"),
+        };
+        let cluster_id = db.known_cluster_id();
+        Ok(Self {
+            content: service::content_of(instances)?,
+            name,
+            origin: Delivered { cluster_id },
+        })
+    }
+}
+
+/// What the file has of its keys.
 #[derive(Clone, Copy)]
 enum Content<'a> {
     /// The value of this key.
@@ -155,8 +194,7 @@ struct Delivered {
 
 struct Mirror<'a> {
     args: &'a MirrorArgs,
-    source: &'a Source,
-    content: Content<'a>,
+    subject: &'a Subject<'a>,
     validation: Option<Validation>,
     /// Asks for the command.
     changed: &'a Notify,
@@ -173,12 +211,15 @@ struct Mirror<'a> {
 }
 
 impl Mirror<'_> {
-    /// Follows the keys through all failures. Returns only if the file cannot be written at the start.
+    /// Follows the subject through all failures. Returns only if the file cannot be written at the start.
     async fn keep_current(&mut self, mut db: Concord, token_file: Option<&Path>) -> CliError {
         let mut position = None;
         loop {
             let began = Instant::now();
-            let outcome = self.follow(&db, &mut position).await;
+            let outcome = match self.subject {
+                Subject::Keys(source, content) => self.follow(&db, source, *content, &mut position).await,
+                Subject::Service(service) => self.follow_service(&db, service).await,
+            };
             // To read again after a refusal would spend more of the rate that the whole fleet is waiting for.
             if !outcome
                 .as_ref()
@@ -207,17 +248,23 @@ impl Mirror<'_> {
     }
 
     /// Updates the file after each change, until a watch ends. If its cause lasts, the next call fails with it.
-    async fn follow(&mut self, db: &Concord, position: &mut Option<Follower>) -> Result<(), CliError> {
+    async fn follow(
+        &mut self,
+        db: &Concord,
+        source: &Source,
+        content: Content<'_>,
+        position: &mut Option<Follower>,
+    ) -> Result<(), CliError> {
         let follower = match position {
             Some(follower) => follower,
             None => {
-                let follower = Follower::new(db, self.source.read(db).await?);
+                let follower = Follower::new(db, source.read(db).await?);
                 // The program must not wait for the watches.
-                self.update(follower.snapshot()).await?;
+                self.update(self.version_of(follower.snapshot(), content)).await?;
                 position.insert(follower)
             }
         };
-        if !follower.open(db, self.source).await? {
+        if !follower.open(db, source).await? {
             return Ok(());
         }
         let mut not_before = Instant::now();
@@ -230,23 +277,43 @@ impl Mirror<'_> {
                 Wake::Ended => return Ok(()),
             }
             let began = Instant::now();
-            self.update(follower.snapshot()).await?;
+            self.update(self.version_of(follower.snapshot(), content)).await?;
             not_before = Instant::now() + UPDATE_PAUSE_MAX.min(began.elapsed());
         }
     }
 
-    /// Writes the file, or reports why the settings cannot be delivered. Fails if the file cannot be written.
-    async fn update(&mut self, snapshot: &Snapshot) -> Result<(), CliError> {
+    /// Updates the file after each list, until the observer ends. The observer itself joins a burst of changes.
+    async fn follow_service(&mut self, db: &Concord, service: &Service<'_>) -> Result<(), CliError> {
+        let (mut instances, mut lists) = service.watch(db).await?;
+        loop {
+            self.update(Version::of_instances(db, &instances)).await?;
+            let next = tokio::select! {
+                biased;
+                // A newer list makes it needless to validate the old one again.
+                next = lists.next() => next,
+                () = reaches(self.next_update) => continue,
+            };
+            let Some(list) = next else {
+                return Ok(());
+            };
+            instances = list?;
+            self.retry_pause = RETRY_PAUSE_MIN;
+            self.validation_pause = reload::PAUSE_MIN;
+        }
+    }
+
+    /// Writes the file, or reports why there is no content for it. Fails if the file cannot be written.
+    async fn update(&mut self, version: Result<Version, CliError>) -> Result<(), CliError> {
         self.next_update = None;
-        let content = match self.content_of(snapshot) {
-            Ok(content) => content,
+        let version = match version {
+            Ok(version) => version,
             // Only a change in the store corrects this.
             Err(error) => {
                 self.report(&error);
                 return Ok(());
             }
         };
-        let Written::Refused(failure) = self.write(&content, snapshot).await? else {
+        let Written::Refused(failure) = self.write(&version).await? else {
             return Ok(());
         };
         let pause = self.validation_pause;
@@ -261,8 +328,16 @@ impl Mirror<'_> {
         Ok(())
     }
 
-    fn content_of(&self, snapshot: &Snapshot) -> Result<Bytes, CliError> {
-        let format = match self.content {
+    fn version_of(&self, snapshot: &Snapshot, content: Content<'_>) -> Result<Version, CliError> {
+        Ok(Version {
+            content: self.bytes_of(snapshot, content)?,
+            name: format!("revision {}", snapshot.revision),
+            origin: Delivered::of(snapshot),
+        })
+    }
+
+    fn bytes_of(&self, snapshot: &Snapshot, content: Content<'_>) -> Result<Bytes, CliError> {
+        let format = match content {
             Content::Value(key) => return value_of(snapshot, key),
             Content::Settings(format) => format,
         };
@@ -273,7 +348,12 @@ impl Mirror<'_> {
         Ok(format.text(setting::of_layers(&snapshot.layers)?)?.into())
     }
 
-    async fn write(&mut self, content: &[u8], snapshot: &Snapshot) -> Result<Written, CliError> {
+    async fn write(&mut self, version: &Version) -> Result<Written, CliError> {
+        let Version {
+            content,
+            name,
+            origin,
+        } = version;
         let path = &self.args.file;
         let failed = |error| CliError::io(format!("cannot replace {}", path.display()), error);
         let Some(mut candidate) = file::candidate(path, content).map_err(failed)? else {
@@ -284,23 +364,22 @@ impl Mirror<'_> {
             if self.delivered.is_none() {
                 self.changed.notify_one();
             }
-            return Ok(self.note_current(snapshot));
+            return Ok(self.note_current(*origin));
         };
-        let revision = snapshot.revision;
         if let Some(validation) = &self.validation
             && let Err(failure) = validation.run(candidate.share()).await
         {
-            return Ok(Written::Refused(format!("for revision {revision}, {failure}")));
+            return Ok(Written::Refused(format!("for {name}, {failure}")));
         }
         candidate.install().map_err(failed)?;
-        note(&format!("wrote revision {revision} to {}", path.display()));
+        note(&format!("wrote {name} to {}", path.display()));
         self.changed.notify_one();
-        Ok(self.note_current(snapshot))
+        Ok(self.note_current(*origin))
     }
 
-    fn note_current(&mut self, snapshot: &Snapshot) -> Written {
+    fn note_current(&mut self, origin: Delivered) -> Written {
         self.problem = None;
-        self.delivered = Some(Delivered::of(snapshot));
+        self.delivered = Some(origin);
         Written::Current
     }
 
