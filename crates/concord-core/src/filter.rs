@@ -123,6 +123,13 @@ impl Filter {
         )
     }
 
+    /// Returns whether a key lies in the range and passes the tests. Adds the steps taken to `work`.
+    #[must_use]
+    #[inline]
+    pub fn holds_for_key(&self, key: &[u8], work: &mut u64) -> bool {
+        self.range.contains(key) && self.tests.iter().all(|test| test.holds(key, work))
+    }
+
     /// I24: like [`Filter::holds`], with the meaning that expressions have in a machine version.
     pub(crate) fn holds_as_of(
         &self,
@@ -141,8 +148,7 @@ impl Filter {
         work: &mut u64,
     ) -> bool {
         *work = work.saturating_add(STEPS_A_RECORD);
-        self.range.contains(record.key())
-            && self.tests.iter().all(|test| test.holds(record.key(), work))
+        self.holds_for_key(record.key(), work)
             && self.predicate.as_ref().is_none_or(|predicate| {
                 if record.stored().is_packed() {
                     charge(record.value_len(), work);

@@ -48,8 +48,8 @@ use crate::version::MachineVersion;
 #[doc(hidden)]
 pub use extract::is_cut;
 pub(crate) use extract::{
-    NULL, Strays, VALUES_END, VALUES_START, encode_field, encode_literal, is_value, is_valued, kind_bounds,
-    scope, value_len,
+    NULL, STRING, Strays, VALUES_END, VALUES_START, encode_field, encode_literal, is_value, is_valued,
+    kind_bounds, scope, value_len,
 };
 #[doc(hidden)]
 pub use sorter::Sorter;

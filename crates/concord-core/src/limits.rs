@@ -216,6 +216,9 @@ pub const INDEX_PATH_STEPS_MAX: usize = 32;
 /// as one value. Lookups and queries compare the whole strings.
 pub const INDEX_VALUE_BYTES_MAX: usize = 512;
 
+/// The index entries that a read passes without returning them, between two looks at its deadline.
+pub(crate) const INDEX_ENTRIES_BETWEEN_LOOKS: usize = 1_024;
+
 /// The maximum number of values that an index stores for one record. It rejects a record with more. An index
 /// that was built before machine version 6 stores the smallest ones.
 pub const INDEX_ENTRIES_PER_RECORD_MAX: usize = 1_000;

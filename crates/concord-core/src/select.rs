@@ -13,6 +13,7 @@ mod fields;
 mod plan;
 mod position;
 mod spans;
+mod times;
 mod walk;
 
 use alloc::sync::Arc;

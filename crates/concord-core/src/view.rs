@@ -41,8 +41,8 @@ use crate::version::ClusterVersion;
 pub use changes::{Change, ChangeKind, Changes};
 pub use filter::{KeyFilter, filter_in, pieces};
 pub use history::{HistoryPage, HistoryRequest, Version};
-pub use index::{IndexPage, IndexPosition, IndexRequest};
-pub(crate) use index::{key_of as key_of_entry, walk as walk_entries};
+pub use index::{IndexPage, IndexPosition, IndexRequest, LookupKeys};
+pub(crate) use index::{Texts, key_of as key_of_entry, walk as walk_entries};
 #[doc(hidden)]
 pub use old_view::OldViewCounter;
 pub(crate) use past::Step;
@@ -134,6 +134,12 @@ pub enum ViewError {
         crate::limits::INDEX_VALUE_BYTES_MAX
     )]
     TooManyLongValues,
+    /// The read has reached its deadline among index entries that it does not return, such as those of other tables.
+    #[error(
+        "read reached its deadline among the index entries of other rows: raise the timeout, or use an index that covers \
+         only this table"
+    )]
+    TooManyOtherEntries,
 }
 
 impl ViewError {
@@ -155,7 +161,7 @@ impl ViewError {
             Self::Corrupt(_) => ErrorKind::Corrupt,
             Self::IndexNotFound => ErrorKind::NotFound,
             Self::IndexNotReady => ErrorKind::NotReady,
-            Self::TooManyLongValues => ErrorKind::Timeout,
+            Self::TooManyLongValues | Self::TooManyOtherEntries => ErrorKind::Timeout,
             Self::IndexFailed => ErrorKind::UniqueViolation,
             Self::IndexLacksRoom => ErrorKind::QuotaExceeded,
             Self::TooManyChanges { .. } | Self::IndexRecordTooLarge => ErrorKind::BatchTooLarge,

@@ -10,7 +10,7 @@ pub(crate) const QUERY_OFFSET_MAX: u64 = 100_000;
 pub(crate) const QUERY_SCANNED_DEFAULT: u64 = 100_000;
 
 /// The maximum number of records that one request may scan.
-pub(crate) const QUERY_SCANNED_MAX: u64 = 10_000_000;
+pub const QUERY_SCANNED_MAX: u64 = 10_000_000;
 
 /// The default number of folders and keys on one page of a listing.
 pub const BROWSE_LIMIT_DEFAULT: u64 = 100;

@@ -14,6 +14,7 @@ mod cursor;
 mod explain;
 mod project;
 mod run;
+mod times;
 mod ways;
 
 #[cfg(test)]

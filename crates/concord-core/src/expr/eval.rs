@@ -18,21 +18,26 @@ pub(super) fn evaluate<'a>(expr: &'a Expr, scope: &'a Scope<'a>, meter: Meter) -
 
 /// Like [`evaluate`], and also returns the number of steps taken.
 pub(super) fn evaluate_counting<'a>(expr: &'a Expr, scope: &'a Scope<'a>) -> (Outcome<'a>, u64) {
-    let mut run = Run {
-        scope,
-        meter: Meter::new(),
-    };
+    let mut run = Run::new(scope);
     let outcome = run.expr(expr);
     (outcome, run.meter.spent())
 }
 
-struct Run<'a> {
+/// Evaluates trees on one record, with one budget.
+pub(super) struct Run<'a> {
     scope: &'a Scope<'a>,
-    meter: Meter,
+    pub(super) meter: Meter,
 }
 
 impl<'a> Run<'a> {
-    fn expr(&mut self, expr: &'a Expr) -> Outcome<'a> {
+    pub(super) const fn new(scope: &'a Scope<'a>) -> Self {
+        Self {
+            scope,
+            meter: Meter::new(),
+        }
+    }
+
+    pub(super) fn expr(&mut self, expr: &'a Expr) -> Outcome<'a> {
         self.meter.charge(1)?;
         match expr {
             Expr::Literal(literal) => Ok(Datum::literal(literal)),

@@ -29,7 +29,7 @@ pub(crate) const NULL: u8 = 0;
 const FALSE: u8 = 1;
 const TRUE: u8 = 2;
 const NUMBER: u8 = 3;
-const STRING: u8 = 4;
+pub(crate) const STRING: u8 = 4;
 const BYTES: u8 = 5;
 pub(super) const TUPLE: u8 = 16;
 

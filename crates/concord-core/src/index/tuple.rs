@@ -215,7 +215,7 @@ impl IndexDefinition {
         bound.clone()
     }
 
-    fn fields_of_bound(&self, bound: &Bound<Literal>) -> Vec<Literal> {
+    pub(crate) fn fields_of_bound(&self, bound: &Bound<Literal>) -> Vec<Literal> {
         let (Bound::Included(bound) | Bound::Excluded(bound)) = bound else {
             return Vec::new();
         };

@@ -427,7 +427,7 @@ pub(super) fn finds(extractor: &Extractor, expr: &Expr) -> bool {
 }
 
 /// Returns whether an extractor finds the items of the list that is the result of an expression.
-fn finds_items(extractor: &Extractor, expr: &Expr) -> bool {
+pub(super) fn finds_items(extractor: &Extractor, expr: &Expr) -> bool {
     match extractor {
         Extractor::Expression(_) => false,
         Extractor::Path(steps) | Extractor::JsonPath(steps) => match steps.split_last() {

@@ -1,6 +1,8 @@
 //! Lookups in secondary indexes: by value or range of values, in order, at one revision.
 
+mod keys;
 mod page;
+mod texts;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -20,7 +22,9 @@ use crate::record::{Record, RecordRef};
 use crate::state::{State, VersionCell, change};
 use crate::tree;
 
+pub use keys::LookupKeys;
 use page::Filling;
+pub(crate) use texts::Texts;
 
 /// A request for one page of an index lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +43,8 @@ pub struct IndexRequest {
     pub after: Option<IndexPosition>,
     /// The revision to read at; `None` means that of the view. Later pages ignore this field.
     pub revision: Option<Revision>,
+    /// The keys whose records the lookup returns. They apply before the limit.
+    pub keys: LookupKeys,
 }
 
 /// The position of a lookup: after an index entry, at a revision.
@@ -56,6 +62,12 @@ impl IndexPosition {
     #[must_use]
     pub const fn revision(&self) -> Revision {
         self.revision
+    }
+
+    /// Returns the key of the entry; `None` if the position was made up.
+    #[must_use]
+    pub fn key(&self) -> Option<&[u8]> {
+        key_of(&self.entry)
     }
 
     /// Encodes the position for a cursor, with a checksum. The checksum detects accidental changes, not
@@ -117,6 +129,7 @@ impl IndexRequest {
             limit: SCAN_PAGE_RECORDS_MAX,
             after: None,
             revision: None,
+            keys: LookupKeys::All,
         }
     }
 
@@ -192,26 +205,26 @@ impl ReadView {
         self.lookup_until(request, filter, || false)
     }
 
-    /// Like [`ReadView::lookup_shown`], with a deadline for the comparison of long values. `is_over` returns whether it has
-    /// passed.
+    /// Like [`ReadView::lookup_shown`], with a deadline for the comparison of long values, and for passing the entries of
+    /// other keys than those of the request. `is_over` returns whether it has passed.
     ///
     /// # Errors
     ///
-    /// Like [`ReadView::lookup`], and [`ViewError::TooManyLongValues`].
+    /// Like [`ReadView::lookup`], with [`ViewError::TooManyLongValues`] and [`ViewError::TooManyOtherEntries`].
     pub fn lookup_until(
         &self,
         request: &IndexRequest,
         filter: Option<&dyn KeyFilter>,
-        is_over: impl FnMut() -> bool,
+        mut is_over: impl FnMut() -> bool,
     ) -> Result<IndexPage, ViewError> {
-        match Filling::new(self, request, filter)?.by_short_entries()? {
-            Some(page) => Ok(page),
-            None => Filling::new(self, request, filter)?.by_whole_values(is_over),
+        if let Some(page) = Filling::new(self, request, filter, &mut is_over)?.by_short_entries()? {
+            return Ok(page);
         }
+        Filling::new(self, request, filter, &mut is_over)?.by_whole_values()
     }
 
     /// Like [`ReadView::lookup_shown`], but returns `None` if it can take long: if it has to compare long values, meets a
-    /// hidden key, or would decompress more than `unpacked_bytes_max`.
+    /// hidden key or many other keys than those of the request, or would decompress more than `unpacked_bytes_max`.
     ///
     /// # Errors
     ///
@@ -223,11 +236,12 @@ impl ReadView {
         filter: Option<&dyn KeyFilter>,
         unpacked_bytes_max: usize,
     ) -> Result<Option<IndexPage>, ViewError> {
-        let filling = Filling::new(self, request, filter)?;
+        let mut is_over = || false;
+        let filling = Filling::new(self, request, filter, &mut is_over)?;
         filling.briefly(unpacked_bytes_max).by_short_entries()
     }
 
-    /// Like [`ReadView::lookup_shown`], but selects and orders by the entries, even if they are cut. A transaction needs this,
+    /// Like [`ReadView::lookup_until`], but selects and orders by the entries, even if they are cut. A transaction needs this,
     /// because its commit counts entries.
     ///
     /// # Errors
@@ -238,8 +252,9 @@ impl ReadView {
         &self,
         request: &IndexRequest,
         filter: Option<&dyn KeyFilter>,
+        mut is_over: impl FnMut() -> bool,
     ) -> Result<IndexPage, ViewError> {
-        let mut filling = Filling::new(self, request, filter)?;
+        let mut filling = Filling::new(self, request, filter, &mut is_over)?;
         filling.add_entries(|_| false)?;
         filling.finish()
     }
@@ -277,6 +292,29 @@ pub(crate) fn walk<'a>(
     revision: Revision,
     mut visit: impl FnMut(&[u8], RecordRef<'a>) -> ControlFlow<()>,
 ) -> Result<(), ViewError> {
+    let visit = |entry: &[u8], record: Option<RecordRef<'a>>| {
+        record.map_or(ControlFlow::Continue(()), |record| visit(entry, record))
+    };
+    walk_among(
+        state,
+        index,
+        (parts, &LookupKeys::All),
+        direction,
+        revision,
+        visit,
+    )
+}
+
+/// Like [`walk`], but the entries of other keys come without their records, which take most of the time to find.
+fn walk_among<'a>(
+    state: &'a State,
+    index: &'a Index,
+    (parts, keys): (&[Bounds<'_>], &LookupKeys),
+    direction: Direction,
+    revision: Revision,
+    mut visit: impl FnMut(&[u8], Option<RecordRef<'a>>) -> ControlFlow<()>,
+) -> Result<(), ViewError> {
+    let record_of = |entry: &'a [u8]| newest(state, key_of(entry).filter(|key| keys.contains(key))?);
     let mut present = Ordered {
         parts: parts.iter().map(|bounds| index.entries.range(*bounds)),
         range: None,
@@ -284,8 +322,7 @@ pub(crate) fn walk<'a>(
     };
     if revision == state.revision {
         for entry in present {
-            let record = key_of(entry).and_then(|key| newest(state, key));
-            if record.is_some_and(|record| visit(entry, record).is_break()) {
+            if visit(entry, record_of(entry)).is_break() {
                 break;
             }
         }
@@ -310,11 +347,12 @@ pub(crate) fn walk<'a>(
         };
         let flow = if is_unchanged_first {
             let entry = unchanged.next().unwrap_or_default();
-            let record = key_of(entry).and_then(|key| newest(state, key));
-            record.map_or(ControlFlow::Continue(()), |record| visit(entry, record))
+            visit(entry, record_of(entry))
         } else {
             let found = changed.next();
-            found.map_or(ControlFlow::Continue(()), |(entry, record)| visit(entry, record))
+            found.map_or(ControlFlow::Continue(()), |(entry, record)| {
+                visit(entry, keys.contains(record.key()).then_some(record))
+            })
         };
         if flow.is_break() {
             return Ok(());

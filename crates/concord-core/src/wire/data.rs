@@ -21,7 +21,8 @@ use crate::tenant_rows::TenantRows;
 use crate::txn::extension::IndexRules;
 use crate::value::{Value, ValueFormat};
 use crate::view::{
-    ChangeKind, Direction, HistoryRequest, IndexRequest, ScanOutput, ScanRequest, StoreSize, Version,
+    ChangeKind, Direction, HistoryRequest, IndexRequest, LookupKeys, ScanOutput, ScanRequest, StoreSize,
+    Version,
 };
 use crate::{wire_as, wire_enums, wire_structs};
 
@@ -113,7 +114,11 @@ impl Wire for ScanRequest {
     }
 }
 
-/// Without its position, like a [`ScanRequest`].
+wire_enums! {
+    LookupKeys { 0 All, 1 Range(range), 2 Tenants(rows) }
+}
+
+/// Without its position, like a [`ScanRequest`], and without its keys, which are another argument of a call.
 impl Wire for IndexRequest {
     fn write(&self, out: &mut Vec<u8>) {
         self.name.write(out);

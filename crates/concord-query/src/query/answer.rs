@@ -1,5 +1,6 @@
 //! Answers a query: tries its ways until one completes the page. See [`ways`](super::ways).
 
+use concord_core::expr::TimeCheck;
 use concord_core::filter::Filter;
 use concord_core::ids::Revision;
 use concord_core::select::QueryPosition;
@@ -15,6 +16,7 @@ pub(super) struct Asked<'a, 'q> {
     pub(super) query: &'q Query,
     pub(super) view: &'a ReadView,
     pub(super) filter: &'q Filter,
+    pub(super) times: Option<&'q TimeCheck>,
     /// The filter for the keys that the caller may see.
     pub(super) shown: Option<&'a dyn KeyFilter>,
     pub(super) output: Output,
@@ -91,6 +93,7 @@ impl<'a> Asked<'a, '_> {
     where
         Self: 'r,
     {
+        self.check_passed_times(way, is_over)?;
         let mut run = Run::new(self, race, is_over)?;
         run.walk(way)?;
         Ok(run)

@@ -1,7 +1,7 @@
 //! Builds a query from its parts. Each part is validated when it is added.
 
 use bytes::Bytes;
-use concord_core::expr::{Expr, Expression};
+use concord_core::expr::{Expr, Expression, Literal};
 use concord_core::filter::{Filter, KeyTest};
 use concord_core::glob::Glob;
 use concord_core::index::Extractor;
@@ -31,6 +31,8 @@ pub struct Query {
     pub(super) fields: Vec<Field>,
     pub(super) max_scanned: u64,
     pub(super) parameters: Parameters,
+    /// The constants of the predicates that are times.
+    pub(super) times: Vec<Literal>,
 }
 
 /// The order of the results. Records with equal values are ordered by key.
@@ -96,6 +98,7 @@ impl Query {
             fields: Vec::new(),
             max_scanned: QUERY_SCANNED_DEFAULT,
             parameters: Parameters::new(),
+            times: Vec::new(),
         }
     }
 
@@ -178,6 +181,13 @@ impl Query {
             .map_err(|error| InvalidQuery::new("where", error.explain(text)).at(error.offset()))?;
         self.predicates.push(parsed);
         Ok(())
+    }
+
+    /// Declares these integers of the filters to be times. The query then fails with
+    /// [`QueryError::TextTime`](super::QueryError::TextTime) if it compares one with a time that is stored as text.
+    #[doc(hidden)]
+    pub fn check_times(&mut self, times: &[Literal]) {
+        self.times = times.to_vec();
     }
 
     /// Orders the results by the values of a path or an expression, or by `key`.

@@ -109,6 +109,7 @@ impl Query {
             query: &tried,
             view,
             filter,
+            times: None,
             shown: None,
             output: Output::Keys,
             start: &Start::Now,

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use concord_core::expr::Scope;
+use concord_core::expr::{Scope, TextTime, TimeCheck};
 use concord_core::filter::Filter;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::index::{Extractor, Sorter, group_start, is_cut};
@@ -14,6 +14,7 @@ use concord_core::view::{Direction, KeyFilter, ReadView, ViewError, filter_in, p
 
 use super::answer::Asked;
 use super::project::projected;
+use super::times::text_time;
 use super::ways::{Order, Race, Way, readable};
 use super::{InvalidQuery, OrderBy, Query, QueryCursor};
 use crate::limits::{PASSED_A_SCANNED, STEPS_BETWEEN_LOOKS};
@@ -91,6 +92,9 @@ pub enum QueryError {
     /// The view cannot answer the query.
     #[error("{0}")]
     View(#[from] ViewError),
+    /// The query compares a time with one that a record has as text.
+    #[error("{0} is a time in text")]
+    TextTime(TextTime),
     /// The query had to stop before it found a result.
     #[error("query stopped after {scanned} records without a result: {}", match .stopped {
         Stop::MaxScanned => "it reached its limit of scanned records",
@@ -146,10 +150,15 @@ impl Query {
             };
             return by_key.run_shown(view, shown, output, start, is_over);
         }
+        let filter = self.filter_within(&readable(shown))?;
+        let times = filter
+            .predicate()
+            .and_then(|predicate| TimeCheck::new(predicate, &self.times));
         let asked = Asked {
             query: self,
             view,
-            filter: &self.filter_within(&readable(shown))?,
+            filter: &filter,
+            times: times.as_ref(),
             shown,
             output,
             start,
@@ -163,6 +172,7 @@ pub(super) struct Run<'a, 'q> {
     query: &'q Query,
     view: &'a ReadView,
     filter: &'q Filter,
+    times: Option<&'q TimeCheck>,
     shown: Option<&'a dyn KeyFilter>,
     /// The number of keys that were skipped as hidden.
     hidden: usize,
@@ -227,6 +237,7 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
             query,
             view,
             filter: asked.filter,
+            times: asked.times,
             shown: asked.shown,
             hidden: 0,
             may_skip: true,
@@ -286,6 +297,12 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
         self.scanned += 1;
         self.work += 1;
         let arithmetic = self.view.arithmetic();
+        if let (Some(check), Some(record)) = (self.times, record)
+            && let Some(found) = text_time(check, self.filter, record, (self.now, arithmetic), &mut self.work)
+        {
+            self.damage = Some(QueryError::TextTime(found));
+            return ControlFlow::Break(());
+        }
         let matches =
             record.is_some_and(|record| self.filter.holds(record, self.now, arithmetic, &mut self.work));
         ControlFlow::Continue(matches)
@@ -327,12 +344,9 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
             self.stopped = Some(Stop::MaxScanned);
             return ControlFlow::Break(());
         }
-        if self.work.saturating_sub(self.looked_at) >= STEPS_BETWEEN_LOOKS {
-            self.looked_at = self.work;
-            if (self.is_over)() {
-                self.stopped = Some(Stop::Deadline);
-                return ControlFlow::Break(());
-            }
+        if self.is_late() {
+            self.stopped = Some(Stop::Deadline);
+            return ControlFlow::Break(());
         }
         ControlFlow::Continue(())
     }
@@ -348,6 +362,31 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
         self.hidden += 1;
         self.may_skip = !self.shown.is_some_and(|shown| shown.ends_page(self.hidden));
         ControlFlow::Continue(false)
+    }
+
+    /// Passes the entry of a visible key outside the range of the query. It is another table's, so it must not become the
+    /// position, which is not sealed. It therefore does not count as scanned: a page of such entries could not continue.
+    fn pass_other(&mut self) -> ControlFlow<()> {
+        self.overtaken_by = self.race.as_mut().and_then(Race::ended);
+        if self.overtaken_by.is_some() {
+            return ControlFlow::Break(());
+        }
+        self.work += 1;
+        if self.is_late() {
+            self.stopped = Some(Stop::Deadline);
+            self.is_resumable &= self.has_advanced;
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Returns whether the deadline has passed. It looks only after enough work.
+    fn is_late(&mut self) -> bool {
+        if self.work.saturating_sub(self.looked_at) < STEPS_BETWEEN_LOOKS {
+            return false;
+        }
+        self.looked_at = self.work;
+        (self.is_over)()
     }
 
     /// Calls `visit` for each candidate after `after`, in the order of the walk.
@@ -436,6 +475,9 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
             let Candidate { key, value, record } = candidate;
             if !value.is_empty() && group.value.as_ref().is_some_and(|open| open != value) {
                 run.end_group(&mut group)?;
+            }
+            if matches!(access, Access::Index(_)) && !run.query.range.contains(key) && run.shows(key) {
+                return run.pass_other();
             }
             let is_in_group = is_by_value && is_cut(value);
             if is_in_group && group.value.is_none() && run.shows(key) {

@@ -3,15 +3,20 @@
 //! A position is always an entry, so no cursor carries a whole value. If the entry is in a group, the next page reads the
 //! whole value from its record, and visits the group again. A page ends at a hidden entry of a group only before the first
 //! visible one, so that no reader needs a hidden record.
+//!
+//! Only a position at a hidden key is certain to be sealed. So a page never ends at a visible key that the request excludes.
 
 use alloc::vec::Vec;
 use core::ops::{Bound, ControlFlow};
 
-use super::{Bounds, IndexPage, IndexPosition, IndexRequest, walk, within};
+use super::{Bounds, IndexPage, IndexPosition, IndexRequest, LookupKeys, key_of, walk_among, within};
 use crate::index::{Entries, Index, Sorter, Wanted, group_of, group_start, may_be_cut, value_len};
-use crate::limits::{SCAN_PAGE_BYTES, SCAN_PAGE_RECORDS_MAX};
+use crate::limits::{INDEX_ENTRIES_BETWEEN_LOOKS, SCAN_PAGE_BYTES, SCAN_PAGE_RECORDS_MAX};
 use crate::record::RecordRef;
 use crate::view::{Direction, KeyFilter, ReadView, ViewError, check_page_limit};
+
+/// The most entries of other keys that a full page passes to find out whether it is the last one.
+const OTHERS_AFTER_PAGE_MAX: usize = 100_000;
 
 /// A page of a lookup while it is filled.
 pub(super) struct Filling<'a> {
@@ -19,12 +24,18 @@ pub(super) struct Filling<'a> {
     index: &'a Index,
     request: &'a IndexRequest,
     filter: Option<&'a dyn KeyFilter>,
+    /// Returns whether the deadline has passed.
+    is_over: &'a mut dyn FnMut() -> bool,
     page: IndexPage,
     bytes: usize,
     hidden: usize,
+    /// The number of passed entries whose keys the request excludes.
+    others: usize,
+    /// How many of them came after the page was full.
+    others_after_page: usize,
     /// What a page that must be quick may still decompress.
     unpacked_bytes_left: Option<usize>,
-    /// The last entry of a full page.
+    /// The entry of the last record, if the page can end there.
     last: Option<Vec<u8>>,
     failure: Option<ViewError>,
 }
@@ -34,6 +45,7 @@ impl<'a> Filling<'a> {
         view: &'a ReadView,
         request: &'a IndexRequest,
         filter: Option<&'a dyn KeyFilter>,
+        is_over: &'a mut dyn FnMut() -> bool,
     ) -> Result<Self, ViewError> {
         check_page_limit(request.limit, SCAN_PAGE_RECORDS_MAX)?;
         let index = view.ready_index(&request.name)?;
@@ -45,6 +57,7 @@ impl<'a> Filling<'a> {
             index,
             request,
             filter,
+            is_over,
             page: IndexPage {
                 revision,
                 records: Vec::new(),
@@ -52,13 +65,15 @@ impl<'a> Filling<'a> {
             },
             bytes: 0,
             hidden: 0,
+            others: 0,
+            others_after_page: 0,
             unpacked_bytes_left: None,
             last: None,
             failure: None,
         })
     }
 
-    /// Makes the page give up at a hidden key, and before it has decompressed more than this.
+    /// Makes the page give up at a hidden key, after many other keys, and before it has decompressed more than this.
     pub(super) const fn briefly(mut self, unpacked_bytes_max: usize) -> Self {
         self.unpacked_bytes_left = Some(unpacked_bytes_max);
         self
@@ -80,9 +95,18 @@ impl<'a> Filling<'a> {
         let Some(entries) = self.request.bounds(&self.index.definition)? else {
             return Ok(false);
         };
+        let entries = self.request.keys.narrowed(entries);
         let bounds = self.rest_of(&entries, self.after())?;
         let mut has_given_up = false;
         self.walk(bounds, |filling, entry, record| {
+            let Some(record) = record else {
+                let is_brief = filling.unpacked_bytes_left.is_some();
+                if is_brief && (filling.filter.is_some() || filling.others >= INDEX_ENTRIES_BETWEEN_LOOKS) {
+                    has_given_up = true;
+                    return ControlFlow::Break(());
+                }
+                return filling.skip(entry);
+            };
             let is_hidden = filling.is_hidden(record.key());
             if is_hidden && filling.unpacked_bytes_left.is_none() {
                 return filling.skip_hidden(entry);
@@ -110,10 +134,7 @@ impl<'a> Filling<'a> {
     }
 
     /// Selects and sorts by whole values.
-    pub(super) fn by_whole_values(
-        mut self,
-        mut is_over: impl FnMut() -> bool,
-    ) -> Result<IndexPage, ViewError> {
+    pub(super) fn by_whole_values(mut self) -> Result<IndexPage, ViewError> {
         let request = self.request;
         let wanted = Wanted::new(self.index, request)?;
         let Some(entries) = wanted.widened(request).bounds(&self.index.definition)? else {
@@ -133,6 +154,12 @@ impl<'a> Filling<'a> {
             if open.take_if(|group| !entry.starts_with(group)).is_some() {
                 filling.push_sorted(&mut sorter)?;
             }
+            let Some(record) = record else {
+                return match open {
+                    Some(_) => filling.skip_other(),
+                    None => filling.skip(entry),
+                };
+            };
             let is_hidden = filling.is_hidden(record.key());
             if is_hidden && open.is_none() {
                 return filling.skip_hidden(entry);
@@ -140,7 +167,7 @@ impl<'a> Filling<'a> {
             if group_of(entry, 0).is_none() {
                 return filling.push(entry, &record);
             }
-            if is_over() {
+            if (filling.is_over)() {
                 filling.failure = Some(ViewError::TooManyLongValues);
                 return ControlFlow::Break(());
             }
@@ -206,13 +233,14 @@ impl<'a> Filling<'a> {
     fn walk(
         &mut self,
         bounds: Bounds<'_>,
-        mut visit: impl FnMut(&mut Self, &[u8], RecordRef<'a>) -> ControlFlow<()>,
+        mut visit: impl FnMut(&mut Self, &[u8], Option<RecordRef<'a>>) -> ControlFlow<()>,
     ) -> Result<(), ViewError> {
-        walk(
+        let request = self.request;
+        walk_among(
             self.view.state(),
             self.index,
-            &[bounds],
-            self.request.direction,
+            (&[bounds], &request.keys),
+            request.direction,
             self.page.revision,
             |entry, record| visit(self, entry, record),
         )
@@ -228,6 +256,29 @@ impl<'a> Filling<'a> {
             return ControlFlow::Continue(());
         }
         self.end_at(Some(entry.to_vec()))
+    }
+
+    /// Passes an entry whose key the request excludes.
+    fn skip(&mut self, entry: &[u8]) -> ControlFlow<()> {
+        if self.filter.is_some() && key_of(entry).is_some_and(|key| self.is_hidden(key)) {
+            return self.skip_hidden(entry);
+        }
+        self.skip_other()
+    }
+
+    /// Passes an entry that must not become the position. If that takes too long, the page ends at its last record.
+    fn skip_other(&mut self) -> ControlFlow<()> {
+        self.others += 1;
+        self.others_after_page += usize::from(self.is_full());
+        let is_late = self.others.is_multiple_of(INDEX_ENTRIES_BETWEEN_LOOKS) && (self.is_over)();
+        if !is_late && self.others_after_page < OTHERS_AFTER_PAGE_MAX {
+            return ControlFlow::Continue(());
+        }
+        let last = self.last.take();
+        if last.is_none() {
+            self.failure = Some(ViewError::TooManyOtherEntries);
+        }
+        self.end_at(last)
     }
 
     fn is_full(&self) -> bool {
@@ -251,9 +302,9 @@ impl<'a> Filling<'a> {
                 return ControlFlow::Break(());
             }
         }
-        // Only a full page needs the position of its last entry.
-        if self.is_full() {
-            self.last = Some(entry.to_vec());
+        // A page of all keys needs the position of its last entry only when it is full.
+        if self.is_full() || !matches!(self.request.keys, LookupKeys::All) {
+            entry.clone_into(self.last.get_or_insert_default());
         }
         ControlFlow::Continue(())
     }

@@ -357,7 +357,7 @@ fn a_position_at_a_hidden_record_does_not_reveal_its_value() {
             IndexRequest::range(IndexName::new("i").unwrap(), Bound::Unbounded, Bound::Unbounded);
         request.limit = 1;
         // The caller can write this position itself: it has only the start of the value, and the key.
-        request.after = view.lookup_entries(&request, None).unwrap().next;
+        request.after = view.lookup_entries(&request, None, || false).unwrap().next;
         view.lookup_shown(&request, Some(&unmarked(false))).unwrap()
     });
     assert_eq!(pages[0], pages[1]);
