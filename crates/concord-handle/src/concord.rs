@@ -42,6 +42,7 @@ mod index_samples;
 mod index_value;
 mod query;
 mod table_indexes;
+mod table_lookup;
 pub(crate) mod text_times;
 
 mod changes;

@@ -6,6 +6,7 @@ mod any;
 mod as_id;
 pub mod base64;
 mod counter;
+mod cursor;
 mod encode;
 mod id;
 mod keyed;
@@ -26,10 +27,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_core::ids::{LeaseId, Revision, Timestamp};
-use concord_core::key::Key;
+use concord_core::key::{Key, KeyRange};
 use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::record::Record;
 use concord_core::value::Value;
+use concord_core::view::LookupKeys;
 use concord_value::ToDoc as _;
 use futures::StreamExt as _;
 use serde::Serialize;
@@ -39,6 +41,7 @@ pub(crate) use self::any::parse_id;
 pub use self::any::{AnyTable, TakesId};
 pub use self::as_id::{AsId, IdPrefix};
 pub use self::counter::Counter;
+pub use self::cursor::RowCursor;
 pub use self::id::Id;
 pub use self::keyed::{KeyedRow, KeyedRows, KeyedTable};
 pub use self::many::{Clear, Cleared};
@@ -248,15 +251,17 @@ impl<T: DeserializeOwned> Table<T> {
         Rows::new(&self.prefix, query, Query::limit, |query| query.records().boxed())
     }
 
-    /// Reads rows through an index, without the records of other prefixes that it may contain. Errors and consistency
-    /// are those of [`Concord::lookup`], with `not_found` if the index has only keys of other prefixes, and
-    /// `invalid_request` for a value that is bytes.
+    /// Reads rows through an index. If that also has records of other prefixes, the node passes over them.
+    ///
+    /// Errors and consistency are those of [`Concord::lookup`], with `not_found` if the index has only keys of other prefixes,
+    /// `timeout` if the node finds no row among the others in time, and `invalid_request` for a value that is bytes.
     pub fn lookup(&self, index: impl AsRef<str>) -> Rows<'_, T, Lookup<'_>> {
+        let keys = LookupKeys::Range(KeyRange::prefix(self.prefix.as_bytes().to_vec()));
         let lookup = self
             .concord
             .lookup(index)
             .plan(self.plan)
-            .of_table(&self.prefix, RowType::read_by::<T>());
+            .of_rows(keys, RowType::read_by::<T>());
         Rows::new(&self.prefix, lookup, Lookup::limit, |lookup| {
             lookup.records().boxed()
         })

@@ -12,6 +12,7 @@ mod lookups;
 mod outages;
 mod polls;
 pub(crate) mod scans;
+mod shared_indexes;
 mod spans;
 mod steps;
 mod subscriptions;

@@ -11,13 +11,15 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use concord_auth::policy::RoleInfo;
 use concord_auth::{Permission, Permissions, TokenId};
+use concord_core::expr::Literal;
 use concord_core::ids::{LeaseId, LogIndex, NodeId, Revision, Timestamp};
-use concord_core::index::{IndexName, IndexStatus};
+use concord_core::index::{IndexDefinition, IndexName, IndexStatus};
 use concord_core::key::{Key, KeyRange};
 use concord_core::namespace::SharedQuota;
 use concord_core::options::ReadPlan;
@@ -26,7 +28,9 @@ use concord_core::settings::Settings;
 use concord_core::subscription::SubscriptionName;
 use concord_core::txn::extension::IndexRules;
 use concord_core::undo::Report;
-use concord_core::view::{HistoryRequest, IndexRequest, RemovedPage, RevisionsPage, ScanRequest, StoreSize};
+use concord_core::view::{
+    HistoryRequest, IndexRequest, LookupKeys, RemovedPage, RevisionsPage, ScanRequest, StoreSize,
+};
 use concord_core::wire::Wire;
 use concord_query::query::{Explanation, Output, QueryCursor, QueryResult};
 use concord_query::when::When;
@@ -135,7 +139,7 @@ calls! { local:
     7 Reads settings[plan]() -> Answer<Settings>
         = local.settings(plan);
     9 Reads query[plan](steps: Vec<Step>, output: Output, at: Option<Revision>, cursor: Option<QueryCursor>) -> QueryResult
-        = later!(local.query(plan, &steps, output, at, cursor));
+        = later!(local.query(plan, &steps, &[], output, at, cursor));
     10 Reads explain[plan](steps: Vec<Step>) -> Answer<Explanation>
         = later!(local.explain(plan, &steps));
     13 Reads lookup[plan](request: IndexRequest, cursor: Option<IndexCursor>, keys_only: bool) -> LookupPage
@@ -194,6 +198,13 @@ calls! { local:
         = local.indexes(plan, name);
     41 Reads index_mixes_numbers[plan](name: IndexName, keys: KeyRange) -> bool
         = later!(local.index_mixes_numbers(plan, name, keys));
+    42 Reads lookup_among[plan](request: IndexRequest, keys: LookupKeys, times: u32, cursor: Option<IndexCursor>, keys_only: bool)
+        -> (LookupPage, Option<Arc<IndexDefinition>>)
+        = local.lookup_among(plan, IndexRequest { keys, ..request }, times, cursor, keys_only);
+    43 Reads query_with_times[plan](
+        steps: Vec<Step>, times: Vec<Literal>, output: Output, at: Option<Revision>, cursor: Option<QueryCursor>
+    ) -> QueryResult
+        = later!(local.query(plan, &steps, &times, output, at, cursor));
 
     50 Reads tenant(id: String) -> Tenant
         = later!(local.tenant(&id));

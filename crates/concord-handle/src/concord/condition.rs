@@ -3,12 +3,12 @@
 mod bindings;
 
 use concord_core::command::Condition;
+use concord_core::expr::TimeCheck;
 use concord_core::ids::Revision;
 use serde::Serialize;
 
 pub(super) use self::bindings::{Bindings, Predicate};
 use super::convert::IntoValue;
-use super::text_times::ComparedField;
 use super::write::{Delete, Put, Write};
 use crate::error::Error;
 
@@ -35,9 +35,8 @@ impl Only {
         };
     }
 
-    pub(super) fn compared_fields(&self) -> Vec<ComparedField> {
-        let predicate = self.predicate.as_ref();
-        predicate.map_or_else(Vec::new, |predicate| predicate.compared_fields())
+    pub(super) fn time_check(&self) -> Option<Box<TimeCheck>> {
+        self.predicate.as_ref()?.time_check().map(Box::new)
     }
 
     pub(super) fn into_condition(mut self) -> Result<Option<Condition>, Error> {

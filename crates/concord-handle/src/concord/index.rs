@@ -13,7 +13,7 @@ use concord_core::index::{IndexDefinition, IndexField, IndexName, IndexStatus, t
 use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
 use concord_core::reply::Reply;
-use concord_core::view::{Direction, IndexRequest};
+use concord_core::view::{Direction, IndexRequest, LookupKeys};
 use concord_query::{IndexCursor, extractor};
 use futures::Stream;
 use futures::stream::{self, TryStreamExt as _};
@@ -22,7 +22,7 @@ use serde::Serialize;
 use super::index_value::Content;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
-use super::text_times::TimeFields;
+use super::table_lookup::PageRequest;
 use super::write::{Write, WriteKind};
 use super::{Concord, IndexValue, by_backend, call};
 use crate::answer::Answer;
@@ -123,8 +123,9 @@ impl Concord {
     ///
     /// `not_found` if the index does not exist; `not_ready` while it is being built; `unique_violation` if building
     /// it failed because of duplicate values; `quota_exceeded` if it failed at the limit of the store;
-    /// `invalid_request` if the limit is out of range, the cursor belongs to another lookup, or a value is invalid or
-    /// has more fields than the index; `batch_too_large` if too many changes have happened since the requested revision,
+    /// `invalid_request` if the limit is out of range, the cursor belongs to another lookup, or a value is invalid,
+    /// has more fields than the index, or is a [`Time`](crate::table::Time) for a field in which a record has a time as text;
+    /// `batch_too_large` if too many changes have happened since the requested revision,
     /// or the index failed at a large record; otherwise those of [`Concord::get`].
     ///
     /// # Consistency
@@ -141,7 +142,6 @@ impl Concord {
             leading: None,
             equal: None,
             contents: Contents::default(),
-            table: None,
             row: None,
             keys_only: false,
             cursor: None,
@@ -329,9 +329,7 @@ pub struct Lookup<'a> {
     /// The values of the fields after `leading`.
     equal: Option<Literal>,
     contents: Contents,
-    /// The prefix of the table that looks up.
-    table: Option<&'a str>,
-    /// The type of its rows.
+    /// The type of the rows, if it is the lookup of a table.
     row: Option<RowType>,
     keys_only: bool,
     cursor: Option<IndexCursor>,
@@ -383,11 +381,10 @@ impl<'a> Lookup<'a> {
         self
     }
 
-    /// Adds the checks of a table with this prefix and type.
-    pub(crate) fn of_table(mut self, prefix: &'a str, row: RowType) -> Self {
-        self.table = Some(prefix);
+    /// Makes it the lookup of a table with these keys and this type. The node returns only those keys.
+    pub(crate) fn of_rows(mut self, keys: LookupKeys, row: RowType) -> Self {
         self.row = Some(row);
-        self
+        self.with(|request| request.keys = keys)
     }
 
     /// Returns the request with all options so far, for the rows of a table.
@@ -400,10 +397,9 @@ impl<'a> Lookup<'a> {
         ))
     }
 
-    /// Returns the fields that the lookup compares with a `Time`.
-    pub(crate) fn time_fields(&self) -> Option<TimeFields> {
-        let request = self.request.as_ref().ok()?;
-        TimeFields::of(request, [&self.leading, &self.equal], self.contents.all())
+    /// Returns whether one of the values is a `Time`.
+    pub(crate) const fn has_time(&self) -> bool {
+        self.contents.all().has_time()
     }
 
     fn check_values(&self) -> Result<(), Error> {
@@ -558,29 +554,16 @@ impl<'a> IntoFuture for Lookup<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let usable = self.table.map_or(Ok(()), |_| self.check_values());
-        // The first page has checked them for the later ones.
-        let time_fields = self.cursor.is_none().then(|| self.time_fields()).flatten();
+        let usable = self.row.map_or(Ok(()), |_| self.check_values());
         call::checked(usable.and(self.request), |request| {
-            let (concord, plan) = (self.concord, self.plan);
-            let table = self.table.map(|prefix| (prefix, request.name.clone()));
-            let request = narrowed(request, self.leading, self.equal);
-            let mut page = call::lookup(concord, plan, request, self.cursor, self.keys_only);
-            if let Some(fields) = time_fields {
-                let prefix = self.table.unwrap_or_default();
-                let row = self.row;
-                page = Operation::waiting(async move {
-                    let page = page.await?;
-                    fields.check(concord, plan, prefix, row).await?;
-                    Ok(page)
-                });
-            }
-            match table {
-                Some((prefix, index)) => page.and_then(move |page| {
-                    call::checked(page, |page| concord.if_index_covers(prefix, index, plan, page))
-                }),
-                None => page,
-            }
+            let page = PageRequest {
+                request: narrowed(request, self.leading, self.equal),
+                times: self.contents.all().times(),
+                row: self.row,
+                cursor: self.cursor,
+                keys_only: self.keys_only,
+            };
+            page.send(self.concord, self.plan)
         })
     }
 }

@@ -74,6 +74,11 @@ impl Content {
         self.times != 0
     }
 
+    /// Returns one bit for each field, from the lowest, that is set for a time.
+    pub(super) const fn times(self) -> u32 {
+        self.times
+    }
+
     pub(super) const fn is_time(self, position: u32) -> bool {
         self.times.unbounded_shr(position) & 1 == 1
     }

@@ -24,7 +24,7 @@ pub(super) use self::steps::{Step, compile};
 use super::condition::Bindings;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
-use super::text_times::{ComparedField, Rows, after_check};
+use super::text_times::TimedSteps;
 use super::write::{Write, WriteKind};
 use super::{Concord, call};
 use crate::answer::Answer;
@@ -134,13 +134,14 @@ impl<'a> Query<'a> {
         self
     }
 
-    /// Returns the steps with their constants, and the fields that they compare with a `Time`.
-    fn take_steps(&mut self) -> Result<(Vec<Step>, Vec<ComparedField>), Error> {
+    /// Returns the steps with their constants, and those of them that are times.
+    fn take_steps(&mut self) -> Result<TimedSteps, Error> {
         let filters = self.steps.iter().filter_map(|step| {
             let Step::Filter(filter) = step else { return None };
             Some(filter.as_str())
         });
-        let fields = self.bindings.compared_fields(filters)?;
+        self.bindings.check_type(filters)?;
+        let times = std::mem::take(&mut self.bindings.times);
         let constants = std::mem::take(&mut self.bindings).into_constants()?;
         let mut steps = std::mem::take(&mut self.steps);
         steps.extend(
@@ -148,19 +149,12 @@ impl<'a> Query<'a> {
                 .into_iter()
                 .map(|(name, constant)| Step::Bind(name, constant)),
         );
-        Ok((steps, fields))
+        Ok(TimedSteps { steps, times })
     }
 
     fn found(mut self, output: Output) -> Operation<'a, Result<QueryResult, Error>> {
-        call::checked(self.take_steps(), |(steps, fields)| {
-            // A probe reads the present. The first page has run it for the later ones.
-            let is_probed = !fields.is_empty() && self.cursor.is_none() && self.revision.is_none();
-            let rows = is_probed.then(|| Rows::of_query(&steps));
-            let found = call::query(self.concord, self.plan, steps, output, self.revision, self.cursor);
-            match rows {
-                Some(rows) => after_check(self.concord, self.plan, fields, rows, found),
-                None => found,
-            }
+        call::checked(self.take_steps(), |steps| {
+            steps.run(self.concord, self.plan, output, self.revision, self.cursor)
         })
     }
 
@@ -308,19 +302,19 @@ impl<'a> Query<'a> {
     /// Concord selects the records when it applies the request, so no other write can come in between. If more than
     /// 10,000 records match, the request fails with `batch_too_large` and deletes nothing, unless [`Query::limit`]
     /// restricts it to the first ones.
+    ///
+    /// If a filter has a [`Time`](crate::table::Time) and the caller may read, it first runs as a query, and so fails if that
+    /// meets a time in text.
     pub fn delete_where(mut self) -> Write<'a, DeleteWhere> {
         let (concord, timeout) = (self.concord, self.plan.timeout);
-        let rows = Rows::of_query(&self.steps);
-        let (asked, fields) = match self.take_steps() {
-            Ok((steps, fields)) => (compile(&steps), fields),
-            Err(error) => (Err(error), Vec::new()),
-        };
+        let timed = self.take_steps();
+        let asked = timed.clone().and_then(|timed| compile(&timed.steps));
+        let checking_query = timed.ok().filter(|timed| !timed.times.is_empty());
         concord
             .draft(DeleteWhere {
                 is_more: self.cursor.is_some() || self.revision.is_some(),
                 asked,
-                fields,
-                rows,
+                checking_query,
                 limit: self.limit,
             })
             .timeout(timeout)
@@ -460,8 +454,8 @@ impl<'a> IntoFuture for ExplainQuery<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(mut self) -> Self::IntoFuture {
-        call::checked(self.0.take_steps(), |(steps, _)| {
-            call::explain(self.0.concord, self.0.plan, steps)
+        call::checked(self.0.take_steps(), |timed| {
+            call::explain(self.0.concord, self.0.plan, timed.steps)
         })
     }
 }
@@ -470,8 +464,7 @@ impl<'a> IntoFuture for ExplainQuery<'a> {
 #[derive(Debug)]
 pub struct DeleteWhere {
     asked: Result<Asked, Error>,
-    fields: Vec<ComparedField>,
-    rows: Rows,
+    checking_query: Option<TimedSteps>,
     limit: Option<usize>,
     /// Whether a cursor or a revision is set, which a delete does not support.
     is_more: bool,
@@ -492,12 +485,8 @@ pub struct DeletedWhere {
 impl WriteKind for DeleteWhere {
     type Answer = DeletedWhere;
 
-    fn compared_fields(&self) -> Vec<ComparedField> {
-        self.fields.clone()
-    }
-
-    fn probed_rows(&self) -> Option<Rows> {
-        (!self.fields.is_empty()).then(|| self.rows.clone())
+    fn checking_query(&self) -> Option<Box<TimedSteps>> {
+        self.checking_query.clone().map(Box::new)
     }
 
     fn command(self) -> Result<Command, Error> {

@@ -1,30 +1,27 @@
 //! Refuses to compare a [`Time`](crate::table::Time) with a time that is stored as text. A `Time` is a number, so such a
 //! comparison would find all rows or none.
 //!
-//! The type of a table decides if it has text in the field. Otherwise a bounded read of the stored rows decides. There, a
-//! time is any text with a digit, because words such as `"never"` can share a field with times. `index_guard.rs` knows
-//! without a request, for an index that this handle has ensured.
-
-mod filter;
-mod lookup;
+//! The handle refuses a field in which the type of a table has text. For the stored records, a request says which of its values
+//! are times, and the node fails it if it meets such text: see [`TimeCheck`]. A node of the release before does not know these
+//! requests, and answers without the check.
 
 use std::any::type_name;
 
-use bytes::Bytes;
-use concord_core::expr::Literal;
-use concord_core::index::{IndexName, PathStep};
+use concord_core::expr::{Expression, Literal, Scope, TextTime, TimeCheck};
+use concord_core::ids::{Revision, Timestamp};
+use concord_core::index::{Extractor, IndexDefinition, PathStep};
+use concord_core::limits::DELETE_WHERE_KEYS_MAX;
 use concord_core::options::ReadPlan;
+use concord_core::record::Record;
+use concord_query::limits::QUERY_SCANNED_MAX;
+use concord_query::query::{Output, QueryCursor, QueryResult};
+use concord_query::watch::{Position, WatchBatch};
 
-pub(super) use self::filter::{ComparedField, Rows, TIME_CONSTANT, after_check, compared_fields, with_cause};
-pub(crate) use self::lookup::TimeFields;
-use super::{Concord, by_backend};
+use super::ensure_index::path_of;
+use super::query::Step;
+use super::{Concord, Operation, call};
 use crate::error::{Error, ErrorKind};
 use crate::shape::{Form, RowType};
-
-/// The part of a request's timeout that its probes may take.
-const PROBE_PART_OF_TIMEOUT: u32 = 4;
-/// The most parts of one field that are probed. A program can have a part for each of its users, or for each page.
-pub(crate) const PROBED_PARTS_MAX: usize = 16;
 
 /// Returns whether a type is a `Time`, or has one in a tuple, list or option. Serde shows only its number.
 pub(super) fn has_time<V: ?Sized>() -> bool {
@@ -37,111 +34,143 @@ pub(super) fn refusal(field: &str) -> Error {
     ))
 }
 
-/// What the type of a table says about a field.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Declared {
-    Text,
-    NoText,
-    /// The type takes several kinds of values, or does not have the field.
-    Unknown,
+pub(super) fn refusal_of(found: &TextTime) -> Error {
+    refusal(&found.to_string())
 }
 
-impl Declared {
-    fn at(row: Option<&RowType>, path: Option<&[PathStep]>) -> Self {
-        let (Some(row), Some(path)) = (row, path) else {
-            return Self::Unknown;
-        };
-        let found = row.at(path);
-        if found.form != Form::Scalar {
-            return Self::Unknown;
-        }
-        if found.is_text { Self::Text } else { Self::NoText }
-    }
+fn has_text_at(row: &RowType, path: &[PathStep]) -> bool {
+    let found = row.at(path);
+    found.form == Form::Scalar && found.is_text
 }
 
-/// A field of some rows, as a handle remembers it.
-#[derive(PartialEq, Eq)]
-pub(super) enum Subject {
-    /// The name of an index, the prefix of a table, and the values of the fields before this one.
-    Index(IndexName, String, Vec<Literal>),
-    /// The encoded steps of the query that looks for text: all but its ranges of keys, and those ranges.
-    Filter(Bytes, Bytes),
-}
-
-impl Subject {
-    /// Returns whether both are parts of one field: they differ at most in their leading values or their ranges.
-    pub(super) fn has_field_of(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Index(index, prefix, leading), Self::Index(other_index, other_prefix, other_leading)) => {
-                (index, prefix, leading.len()) == (other_index, other_prefix, other_leading.len())
-            }
-            (Self::Filter(steps, _), Self::Filter(other_steps, _)) => steps == other_steps,
-            (Self::Index(..), Self::Filter(..)) | (Self::Filter(..), Self::Index(..)) => false,
-        }
-    }
-}
-
-/// The caller of a probe. Its result does not hold for others, who may read more records.
-pub(super) enum Asker {
-    #[cfg(feature = "embedded")]
-    Local(concord_node::authorizer::Caller),
-    Remote(concord_remote::Calls),
-}
-
-impl Asker {
-    fn of(concord: &Concord) -> Self {
-        by_backend!(concord, local => Self::Local(local.caller().clone()), remote => Self::Remote(remote.calls.clone()))
-    }
-}
-
-impl PartialEq for Asker {
-    fn eq(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Remote(one), Self::Remote(other)) => one.is_same_caller(other),
-            #[cfg(feature = "embedded")]
-            (Self::Local(one), Self::Local(other)) => one == other,
-            #[cfg(feature = "embedded")]
-            (Self::Local(_), Self::Remote(_)) | (Self::Remote(_), Self::Local(_)) => false,
-        }
-    }
-}
-
-/// Runs the probes of one request, and returns their refusal. A probe that fails or is slow does not stop the request,
-/// and the next request repeats it.
-async fn verdict(plan: ReadPlan, probes: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
-    match tokio::time::timeout(plan.timeout / PROBE_PART_OF_TIMEOUT, probes).await {
-        Ok(Err(error)) if error.kind() == ErrorKind::InvalidRequest => Err(error),
-        Ok(_) | Err(_) => Ok(()),
-    }
-}
-
-/// Runs a probe, unless an earlier one of this caller has settled the subject. The probe returns whether it has done so. Rows without
-/// any time prove nothing about later ones.
-async fn probe_once(
-    concord: &Concord,
-    subject: Subject,
-    probe: impl Future<Output = Result<bool, Error>> + Send,
+/// Fails if the type has text in a field that a filter compares with one of these times.
+pub(super) fn check_type_for_filter(
+    row: &RowType,
+    filter: &Expression,
+    times: &[Literal],
 ) -> Result<(), Error> {
-    let known = &concord.background().table_indexes;
-    if known.is_probed(&subject, &Asker::of(concord)) {
+    let Some(check) = TimeCheck::new(filter, times) else {
         return Ok(());
-    }
-    let is_settled = match probe.await {
-        Ok(is_settled) => is_settled,
-        Err(error) if cannot_tell(&error) => true,
-        Err(error) => return Err(error),
     };
-    if is_settled {
-        known.note_probed(subject, Asker::of(concord));
+    let mut paths = check.fields().iter().filter_map(path_of);
+    match paths.find(|path| has_text_at(row, path)) {
+        Some(path) => Err(refusal(&format!("`{}`", Extractor::Path(path)))),
+        None => Ok(()),
+    }
+}
+
+/// Fails if the type has text in a field of an index that a lookup compares with a time. `times` has a bit for each field.
+pub(super) fn check_type_for_index(row: &RowType, index: &IndexDefinition, times: u32) -> Result<(), Error> {
+    for (number, field) in index.extractors().enumerate() {
+        if (times >> number) & 1 == 0 {
+            continue;
+        }
+        let path = match field {
+            Extractor::Path(path) | Extractor::JsonPath(path) => Some(path.clone()),
+            Extractor::Expression(expression) => path_of(expression.root()),
+        };
+        if path.is_some_and(|path| has_text_at(row, &path)) {
+            let name = index.name();
+            return Err(refusal(&format!("index {name}: `{field}`")).with("index", name.to_string()));
+        }
     }
     Ok(())
 }
 
-/// Returns whether a probe has failed for good: the caller may not read, the server is too old, or the probe has reached
-/// its limit. The request then goes ahead.
-fn cannot_tell(error: &Error) -> bool {
-    matches!(
-        error.kind(),
-        ErrorKind::Forbidden | ErrorKind::Unsupported | ErrorKind::BatchTooLarge
-    )
+/// Fails if it depends on a time in text whether a record meets a condition.
+pub(crate) fn check_record(check: &TimeCheck, record: &Record) -> Result<(), Error> {
+    let found = check.text_time(&Scope::of_record(record, Timestamp::new(0)), &mut 0);
+    found.map_or(Ok(()), |found| Err(refusal_of(&found)))
+}
+
+/// Returns the refusal if the condition of a write has failed on a time as text, and otherwise the error itself.
+pub(super) fn with_cause(error: Error, check: Option<&TimeCheck>) -> Error {
+    let (Some(check), ErrorKind::ConditionFailed) = (check, error.kind()) else {
+        return error;
+    };
+    let cause = error
+        .current_record()
+        .and_then(|record| check_record(check, record).err());
+    cause.unwrap_or(error)
+}
+
+/// The steps of a query, and the constants in them that are times.
+#[derive(Clone, Debug)]
+pub struct TimedSteps {
+    pub(super) steps: Vec<Step>,
+    pub(super) times: Vec<Literal>,
+}
+
+impl TimedSteps {
+    /// Reads one page.
+    pub(super) fn run(
+        self,
+        concord: &Concord,
+        plan: ReadPlan,
+        output: Output,
+        at: Option<Revision>,
+        cursor: Option<QueryCursor>,
+    ) -> Operation<'_, Result<QueryResult, Error>> {
+        let Self { steps, times } = self;
+        if times.is_empty() {
+            return call::query(concord, plan, steps, output, at, cursor);
+        }
+        let found = call::query_with_times(concord, plan, steps.clone(), times, output, at, cursor.clone());
+        found.and_then(move |found| match found {
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                call::query(concord, plan, steps, output, at, cursor)
+            }
+            found => Operation::ready(found),
+        })
+    }
+
+    /// Reads the records that a delete by these steps would compare, and fails at a time in text. Apply cannot do that,
+    /// because the meaning of its commands is frozen.
+    pub(super) fn check_delete(
+        mut self,
+        concord: &Concord,
+        plan: ReadPlan,
+    ) -> Operation<'_, Result<(), Error>> {
+        let limit = self.steps.iter().rev().find_map(|step| {
+            let Step::Limit(limit) = step else { return None };
+            Some(*limit)
+        });
+        let most = limit.unwrap_or(usize::MAX).min(DELETE_WHERE_KEYS_MAX);
+        // With an offset, the node visits the matches without sending them.
+        self.steps.extend([
+            Step::Offset(most.saturating_sub(1) as u64),
+            Step::Limit(1),
+            Step::MaxScanned(QUERY_SCANNED_MAX),
+        ]);
+        let found = self.run(concord, plan, Output::Keys, None, None);
+        found.and_then(|found| match found {
+            // The right to delete does not include the right to read.
+            Err(error) if error.kind() == ErrorKind::Forbidden => Operation::ready(Ok(())),
+            found => Operation::ready(found.map(drop)),
+        })
+    }
+}
+
+/// Checks the changes of a watch whose condition has a time. The node also sends those that have text in its place.
+#[derive(Debug)]
+pub(super) struct WatchedTimes {
+    pub(super) check: TimeCheck,
+    /// Whether the caller has asked for previous records. The check needs that of a deleted key in any case.
+    pub(super) shows_previous: bool,
+    /// The position before the batch that has ended the watch.
+    pub(super) failed_after: Option<Position>,
+}
+
+impl WatchedTimes {
+    pub(super) fn check_batch(&self, batch: &mut WatchBatch) -> Result<(), Error> {
+        for event in &mut batch.events {
+            if let Some(record) = event.record.as_ref().or(event.previous.as_ref()) {
+                check_record(&self.check, record)?;
+            }
+            if !self.shows_previous {
+                event.previous = None;
+            }
+        }
+        Ok(())
+    }
 }

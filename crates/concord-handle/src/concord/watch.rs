@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_core::expr::{Literal, TimeCheck};
 use concord_core::ids::Revision;
 use concord_core::key::KeyRange;
 use concord_core::options::ReadConsistency;
@@ -17,7 +18,7 @@ use serde::Serialize;
 use super::condition::Predicate;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
-use super::text_times::{ComparedField, Rows, after_check};
+use super::text_times::WatchedTimes;
 use super::watcher::{Orders, Source, WatchRequest, Watcher};
 use super::write::key_of;
 use super::{Concord, Page, call};
@@ -34,8 +35,6 @@ pub struct Watch<'a> {
     selector: Result<Selector, Error>,
     kinds: Kinds,
     predicate: Predicate,
-    /// Those of an expression that the caller evaluates: see [`Watch::take_predicate`].
-    taken_fields: Vec<ComparedField>,
     with_previous: bool,
     after: Option<Position>,
     progress: Option<Duration>,
@@ -52,7 +51,6 @@ impl<'a> Watch<'a> {
             selector: Ok(Selector::all()),
             kinds: Kinds::ALL,
             predicate: Predicate::default(),
-            taken_fields: Vec::new(),
             with_previous: false,
             after: None,
             progress: None,
@@ -153,6 +151,8 @@ impl Watch<'_> {
 
     /// Returns only changes for which this expression is true. It is evaluated for the record that was written or
     /// deleted. If it fails, it counts as false. It cannot read `ttl`, which changes without a write.
+    ///
+    /// The watch ends with `invalid_request` at a change for which it compares a [`Time`](crate::table::Time) with a time in text.
     pub fn only_if(mut self, expression: &str) -> Self {
         self.predicate.text = Some(expression.to_owned());
         self
@@ -213,8 +213,13 @@ impl Watch<'_> {
     /// Removes the expression from the watch, and returns it.
     pub(crate) fn take_predicate(&mut self) -> Result<Option<concord_core::Expression>, Error> {
         let predicate = self.check()?.predicate;
-        self.taken_fields = std::mem::take(&mut self.predicate).compared_fields();
+        self.predicate = Predicate::default();
         Ok(predicate)
+    }
+
+    /// Returns the constants of the expression that are times.
+    pub(crate) fn times(&self) -> &[Literal] {
+        &self.predicate.bindings.times
     }
 
     /// Makes it the watch of a table.
@@ -270,6 +275,16 @@ impl Watch<'_> {
     }
 }
 
+/// Returns the filter that also selects the changes which the check of its times refuses.
+fn widened(mut filter: Filter, times: Option<&TimeCheck>) -> Result<Filter, Error> {
+    if let Some(times) = times {
+        let invalid =
+            |error| format!("cannot check the times of this expression: {error}; bind `time.as_micros()`");
+        filter.predicate = Some(times.widened().map_err(invalid).map_err(Error::invalid_request)?);
+    }
+    Ok(filter)
+}
+
 pub(super) fn check_progress(progress: Option<Duration>) -> Result<(), Error> {
     let least = limits::WATCH_PROGRESS_MIN;
     if progress.is_some_and(|interval| interval < least) {
@@ -286,9 +301,9 @@ impl<'a> IntoFuture for Watch<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        call::checked(self.check(), |filter| {
-            let fields = [self.predicate.compared_fields(), self.taken_fields].concat();
-            let rows = (!fields.is_empty()).then(|| Rows::of_selector(&filter.selector));
+        let times = self.predicate.time_check();
+        let filter = self.check().and_then(|filter| widened(filter, times.as_ref()));
+        call::checked(filter, |filter| {
             let source = Source::Keys {
                 filter,
                 is_whole: self.is_whole,
@@ -296,15 +311,18 @@ impl<'a> IntoFuture for Watch<'a> {
             };
             let request = WatchRequest {
                 source,
-                with_previous: self.with_previous,
+                with_previous: self.with_previous || times.is_some(),
                 after: self.after,
                 progress: self.progress,
             };
             let watcher = Watcher::open(self.concord, self.plan, request, self.orders);
-            match rows {
-                Some(rows) => after_check(self.concord, self.plan, fields, rows, watcher),
-                None => watcher,
-            }
+            let Some(check) = times else { return watcher };
+            let times = WatchedTimes {
+                check,
+                shows_previous: self.with_previous,
+                failed_after: None,
+            };
+            watcher.and_then(|opened| Operation::ready(opened.map(|watcher| watcher.checking(times))))
         })
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_core::Idempotency;
 use concord_core::command::Command;
+use concord_core::expr::TimeCheck;
 use concord_core::idempotency::IdempotencyKey;
 use concord_core::ids::{LeaseId, Millis, Revision};
 use concord_core::key::Key;
@@ -28,10 +29,10 @@ use super::condition::Only;
 use super::convert::{IntoValue, lifetime, ttl_millis};
 use super::lease::choose_lease;
 use super::operation::Operation;
-use super::text_times::{ComparedField, Rows, after_check, with_cause};
+use super::text_times::{TimedSteps, with_cause};
 use super::txn::{Transaction, key};
 use super::write_id::identify;
-use super::{Concord, by_backend, spans};
+use super::{Concord, by_backend, call, spans};
 use crate::answer::{Deleted, Incremented, Touched, Written};
 use crate::error::{Error, ErrorKind};
 use crate::limits::REQUEST_TIMEOUT_MAX;
@@ -212,15 +213,15 @@ pub trait WriteKind: Send {
         None
     }
 
-    /// Returns the fields that its condition compares with a `Time`.
+    /// Returns the check of the record in the error of a false condition, if that condition has a `Time`.
     #[doc(hidden)]
-    fn compared_fields(&self) -> Vec<ComparedField> {
-        Vec::new()
+    fn time_check(&self) -> Option<Box<TimeCheck>> {
+        None
     }
 
-    /// Returns the records in which those fields are checked before the write, if it selects its keys by them.
+    /// Returns the query that runs before the write, if that selects its keys by a `Time`.
     #[doc(hidden)]
-    fn probed_rows(&self) -> Option<Rows> {
+    fn checking_query(&self) -> Option<Box<TimedSteps>> {
         None
     }
 }
@@ -271,8 +272,8 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
         } = self;
         let lost = kind.fence_error();
         let adds_to = kind.adds_to();
-        let fields = kind.compared_fields();
-        let probed = kind.probed_rows().map(|rows| (fields.clone(), rows));
+        let time_check = kind.time_check();
+        let checking_query = kind.checking_query();
         let mut request = kind
             .command()
             .and_then(|command| request(concord, command, idempotency_name, keeps_lifetime));
@@ -286,16 +287,17 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
         let operation = request.as_ref().ok().and_then(spans::name_of_write);
         let reply = perform(concord, request, packing, timeout);
         let answer = Operation::waiting(reply.map(move |reply| {
-            let reply = reply.map_err(|error| with_cause(error, &fields))?;
+            let reply = reply.map_err(|error| with_cause(error, time_check.as_deref()))?;
             K::checked_answer(reply, lost)
         }));
         let answer = spans::around(operation, answer);
-        let Some((fields, rows)) = probed else {
+        let Some(query) = checking_query else {
             return answer;
         };
         let mut plan = concord.read_plan();
         plan.timeout = timeout;
-        after_check(concord, plan, fields, rows, answer)
+        let checked = query.check_delete(concord, plan);
+        checked.and_then(|checked| call::checked(checked, |()| answer))
     }
 }
 
@@ -452,8 +454,8 @@ impl Write<'_, Put> {
 impl WriteKind for Put {
     type Answer = Written;
 
-    fn compared_fields(&self) -> Vec<ComparedField> {
-        self.only.compared_fields()
+    fn time_check(&self) -> Option<Box<TimeCheck>> {
+        self.only.time_check()
     }
 
     fn command(self) -> Result<Command, Error> {
@@ -506,8 +508,8 @@ impl Write<'_, Delete> {
 impl WriteKind for Delete {
     type Answer = Deleted;
 
-    fn compared_fields(&self) -> Vec<ComparedField> {
-        self.only.compared_fields()
+    fn time_check(&self) -> Option<Box<TimeCheck>> {
+        self.only.time_check()
     }
 
     fn command(self) -> Result<Command, Error> {

@@ -5,12 +5,10 @@ use std::pin::pin;
 use concord_core::ids::Revision;
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_core::record::Record;
-use concord_query::query::QueryCursor;
-use concord_query::{Cursor, IndexCursor};
 use futures::TryStreamExt as _;
 use serde::de::DeserializeOwned;
 
-use super::{Id, KeyedRow, KeyedRows, Row, Rows};
+use super::{Id, KeyedRow, KeyedRows, Row, RowCursor, Rows};
 use crate::concord::{Lookup, Query, Scan};
 use crate::error::Error;
 use crate::limits::SCAN_PAGE_DEFAULT;
@@ -25,19 +23,19 @@ pub struct Listed<R> {
     pub revision: Revision,
 }
 
-/// One page of rows. `C` is the type of its cursor, which converts to and from text.
+/// One page of rows.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct RowPage<R, C> {
+pub struct RowPage<R> {
     /// The rows, in order.
     pub rows: Vec<R>,
     /// The position after this page, or `None` after the last page. A page can be short without being the last one.
-    pub cursor: Option<C>,
+    pub cursor: Option<RowCursor>,
     /// The revision of the read, which is the same on all pages.
     pub revision: Revision,
 }
 
-/// Returns the records of a table. A shared index also has those of others.
+/// Returns the records of a table. [`Rows::with`] can give a read other keys.
 fn own<'a>(prefix: &'a str, records: &'a [Record]) -> impl Iterator<Item = &'a Record> {
     records
         .iter()
@@ -49,24 +47,27 @@ fn keyed<K: Id, T>(prefix: &str, rows: Vec<Row<T>>) -> Result<Vec<KeyedRow<K, T>
 }
 
 macro_rules! pages {
-    ($($read:ident: $cursor:ty),+) => {$(
+    ($($read:ident),+) => {$(
         impl<T: DeserializeOwned> Rows<'_, T, $read<'_>> {
             /// Continues after an earlier page of the same read, at its revision. `None` starts at the first row.
-            pub fn cursor(self, cursor: impl Into<Option<$cursor>>) -> Self {
-                self.with(|read| cursor.into().into_iter().fold(read, $read::cursor))
+            pub fn cursor(self, cursor: impl Into<Option<RowCursor>>) -> Self {
+                let Some(cursor) = cursor.into() else { return self };
+                self.with(|read| read.cursor(cursor.for_read()))
             }
 
             /// Returns one page of up to [`Rows::limit`] rows: 1,000 by default, 10,000 at most.
             ///
             /// # Errors
             ///
-            /// Those of the whole read; `compacted` if the revision of the cursor was compacted.
-            pub async fn page(self) -> Result<RowPage<Row<T>, $cursor>, Error> {
-                let page = self.limit.into_iter().fold(self.read, $read::limit).await?;
+            /// Those of the whole read; `compacted` if the revision of the cursor was compacted; `invalid_request` if the
+            /// cursor belongs to another table or read.
+            pub async fn page(self) -> Result<RowPage<Row<T>>, Error> {
+                let page = self.limit.into_iter().fold(self.read, $read::limit).await;
+                let page = page.map_err(|error| RowCursor::explained(error, self.prefix))?;
                 let rows = own(self.prefix, &page.records).map(|record| Row::read(self.prefix, record));
                 Ok(RowPage {
                     rows: rows.collect::<Result<_, _>>()?,
-                    cursor: page.cursor,
+                    cursor: page.cursor.map(RowCursor::of_read),
                     revision: page.revision,
                 })
             }
@@ -95,16 +96,18 @@ macro_rules! pages {
 
         impl<K: Id, T: DeserializeOwned> KeyedRows<'_, K, T, $read<'_>> {
             /// Continues after an earlier page of the same read, at its revision. `None` starts at the first row.
-            pub fn cursor(self, cursor: impl Into<Option<$cursor>>) -> Self {
-                self.with(|read| cursor.into().into_iter().fold(read, $read::cursor))
+            pub fn cursor(self, cursor: impl Into<Option<RowCursor>>) -> Self {
+                let Some(cursor) = cursor.into() else { return self };
+                self.with(|read| read.cursor(cursor.for_read()))
             }
 
             /// Returns one page of up to [`KeyedRows::limit`] rows: 1,000 by default, 10,000 at most.
             ///
             /// # Errors
             ///
-            /// Those of the whole read; `compacted` if the revision of the cursor was compacted.
-            pub async fn page(self) -> Result<RowPage<KeyedRow<K, T>, $cursor>, Error> {
+            /// Those of the whole read; `compacted` if the revision of the cursor was compacted; `invalid_request` if the
+            /// cursor belongs to another table or read.
+            pub async fn page(self) -> Result<RowPage<KeyedRow<K, T>>, Error> {
                 let prefix = self.0.prefix;
                 let RowPage { rows, cursor, revision } = self.0.page().await?;
                 Ok(RowPage { rows: keyed(prefix, rows)?, cursor, revision })
@@ -123,7 +126,7 @@ macro_rules! pages {
         }
     )+};
 }
-pages!(Scan: Cursor, Query: QueryCursor, Lookup: IndexCursor);
+pages!(Scan, Query, Lookup);
 
 impl<T: DeserializeOwned> Rows<'_, T, Lookup<'_>> {
     /// Returns the number of rows instead of the rows, including records that do not fit `T`. It reads all their keys.

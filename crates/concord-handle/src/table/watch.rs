@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use concord_core::expr::{Expression, Scope};
+use concord_core::expr::{Expression, Scope, TimeCheck};
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::record::Record;
 use concord_value::ToDoc as _;
@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 
 use super::any::{id_text, parse_id};
 use super::{Id, KeyedTable, Table};
+use crate::concord::text_times::check_record;
 use crate::concord::{Operation, Watch, Watcher};
 use crate::error::Error;
 use crate::shape::RowType;
@@ -85,7 +86,8 @@ impl<'a, K, T> RowWatch<'a, K, T> {
     /// Follows the rows for which this expression is true, as [`Table::query`] finds them. If a write makes it false,
     /// the event has no value, like that of a deleted row. [`Watch::only_if`] reports nothing in that case.
     ///
-    /// The handle evaluates the expression, so a remote handle receives all changes of the table.
+    /// The handle evaluates the expression, so a remote handle receives all changes of the table. If it compares a
+    /// [`Time`](super::Time) with a time that a written row has as text, `invalid_request` takes the place of the event.
     pub fn filter(mut self, expression: &str) -> Self {
         self.is_filtered = true;
         self.with(|watch| watch.only_if(expression))
@@ -124,17 +126,20 @@ impl<'a, K: 'a, T: 'a> IntoFuture for RowWatch<'a, K, T> {
     fn into_future(mut self) -> Self::IntoFuture {
         Operation::waiting(async move {
             let (shows_previous, mut filter) = (self.watch.has_previous(), None);
+            let times = self.watch.times().to_vec();
             if self.is_filtered {
                 filter = self.watch.take_predicate()?;
                 self.watch = self.watch.with_previous();
             }
+            let filter = filter.map(
+                |filter| match filter.reads_whole_value() && (self.may_be_string)() {
+                    true => filter,
+                    false => filter.reading_json(),
+                },
+            );
             Ok(RowWatcher {
-                filter: filter.map(
-                    |filter| match filter.reads_whole_value() && (self.may_be_string)() {
-                        true => filter,
-                        false => filter.reading_json(),
-                    },
-                ),
+                times: filter.as_ref().and_then(|filter| TimeCheck::new(filter, &times)),
+                filter,
                 shows_previous,
                 is_within_revision: false,
                 watcher: self.watch.await?,
@@ -151,6 +156,7 @@ impl<'a, K: 'a, T: 'a> IntoFuture for RowWatch<'a, K, T> {
 pub struct RowWatcher<K, T> {
     watcher: Watcher,
     filter: Option<Expression>,
+    times: Option<TimeCheck>,
     shows_previous: bool,
     /// Whether the last delivered batch has left its revision incomplete.
     is_within_revision: bool,
@@ -216,7 +222,9 @@ impl<K: Id, T: DeserializeOwned> RowWatcher<K, T> {
     fn batch(&self, batch: &WatchBatch) -> RowBatch<K, T> {
         let is_shown = |event: &WatchEvent| {
             let mut records = event.record.iter().chain(&event.previous);
-            self.filter.is_none() || records.any(|record| self.matches(record))
+            self.filter.is_none()
+                || records.any(|record| self.matches(record))
+                || self.check_times(event).is_err()
         };
         RowBatch {
             revision: batch.revision,
@@ -236,7 +244,15 @@ impl<K: Id, T: DeserializeOwned> RowWatcher<K, T> {
         self.filter.as_ref().is_none_or(holds)
     }
 
+    fn check_times(&self, event: &WatchEvent) -> Result<(), Error> {
+        let (Some(times), Some(record)) = (&self.times, &event.record) else {
+            return Ok(());
+        };
+        check_record(times, record)
+    }
+
     fn event(&self, event: &WatchEvent, position: Position) -> Result<RowEvent<K, T>, Error> {
+        self.check_times(event)?;
         let record = event.record.as_ref().filter(|record| self.matches(record));
         let previous = event.previous.as_ref().filter(|_| self.shows_previous);
         Ok(RowEvent {

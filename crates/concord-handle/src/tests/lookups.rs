@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::link::{open, remote};
-use crate::index::{IndexCursor, IndexValue};
-use crate::table::Time;
+use crate::index::IndexValue;
+use crate::table::{RowCursor, Time};
 use crate::{Concord, Error};
 
 #[derive(Serialize, Deserialize)]
@@ -102,7 +102,7 @@ async fn check_form<S: Ord + Debug, F: Serialize + DeserializeOwned + Send>(
         let in_tx = db.transaction(async |tx| narrowed!(tx.lookup(&table, "i")).await);
         let in_tx: Vec<_> = in_tx.await.unwrap().iter().map(|row| row.0).collect();
         assert_eq!(in_tx, expected);
-        let (mut paged, mut cursor) = (Vec::new(), None::<IndexCursor>);
+        let (mut paged, mut cursor) = (Vec::new(), None::<RowCursor>);
         loop {
             let lookup = narrowed!(table.lookup("i")).limit(size);
             let page = lookup.cursor(cursor).page().await.unwrap();

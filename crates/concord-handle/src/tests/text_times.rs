@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::link::{open, remote, remote_with, remote_without};
-use crate::Concord;
-use crate::concord::text_times::PROBED_PARTS_MAX;
+use super::link::{PATIENCE, open, remote, remote_with, remote_without};
+use super::shared_indexes::put_all;
 use crate::error::Error;
 use crate::table::Time;
+use crate::{Concord, Config};
 
 const NOW: Time = Time::from_micros(5);
 const DUE: &str = "value.due < now";
@@ -29,96 +29,142 @@ struct Row<D> {
 }
 
 #[track_caller]
-fn assert_refused(error: Option<Error>) {
+fn assert_refused(error: Option<Error>) -> String {
     let error = error.unwrap();
     assert_eq!(error.code(), "invalid_request", "{error}");
     assert!(error.message().contains("is stored as text"), "{error}");
+    error.message().to_owned()
 }
 
+/// Stores a row. No index has its field `copy`.
 async fn put(db: &Concord, key: &str, due: Value) {
-    db.put_doc(key, &json!({"due": due})).await.unwrap();
+    db.put_doc(key, &json!({"due": due, "copy": due})).await.unwrap();
 }
 
-/// Stores more rows with one word than a page of a probe has.
-async fn put_words(db: &Concord, word: &str) {
-    for id in 0..40 {
-        put(db, &format!("t:{word}{id}"), json!(word)).await;
-    }
+/// Returns the errors of each kind of read that compares all rows of the table `t:` with a time.
+async fn errors_of_reads(db: &Concord) -> Vec<Option<Error>> {
+    let table = db.table::<Row<Due>>("t:");
+    let query = |filter| db.query().prefix("t:").filter(filter).bind("now", NOW);
+    let in_tx = db.transaction(async |tx| tx.lookup(&table, "due").before(NOW).await);
+    vec![
+        in_tx.await.err(),
+        db.lookup("due").before(NOW).await.err(),
+        table.lookup("due").equal(NOW).limit(1).page().await.err(),
+        table.query().filter(DUE).bind("now", NOW).await.err(),
+        query(DUE).count().await.err(),
+        query(DUE).delete_where().await.err(),
+        query("value.copy < now").await.err(),
+    ]
 }
 
-/// Returns a remote handle, and the number of its calls.
-fn counting(db: &Concord) -> (Concord, Arc<AtomicUsize>) {
-    let calls = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&calls);
-    let handle = remote_with(db, move |_| {
-        counter.fetch_add(1, Relaxed);
-        async {}
+#[cfg(unix)]
+#[tokio::test]
+async fn one_text_time_at_any_position_of_a_large_table_fails_each_read_that_would_compare_it() {
+    const ROWS: usize = 1_500;
+    let directory = tempfile::tempdir().unwrap();
+    let config = || {
+        let mut config = Config::at(directory.path()).shared().request_timeout(PATIENCE);
+        config.log.segment_bytes = 1 << 20;
+        config
+    };
+    let owner = Concord::open(config()).await.unwrap();
+    let guest = Concord::open(config()).await.unwrap();
+    assert!(guest.is_guest());
+    owner.ensure_index("due", "$.due").await.unwrap();
+    let key = |number: usize| format!("t:{number:04}");
+    // No row is due. Every tenth has a word of its own, and these words surround the texts of the times.
+    let rows = (0..ROWS).map(|number| {
+        let letters = number.to_string().into_bytes().into_iter();
+        let word: String = letters.map(|digit| char::from(b'M' + (digit - b'0'))).collect();
+        let due = if number.is_multiple_of(10) {
+            json!(word)
+        } else {
+            json!(9)
+        };
+        (key(number), json!({"due": due, "copy": due}))
     });
-    (handle, calls)
-}
-
-#[tokio::test]
-async fn a_lookup_finds_a_time_that_begins_with_a_letter_behind_numbers_and_words() {
-    let db = open().await;
-    db.ensure_index("path", "$.due").await.unwrap();
-    db.ensure_index("expression", "value.due").await.unwrap();
-    put(&db, "t:number", json!(1)).await;
-    put_words(&db, "Asap").await;
-    put_words(&db, "Closed").await;
-    for text in [TEXT, "Jan 5, 2027"] {
-        put(&db, "t:text", json!(text)).await;
-        let other = remote(&db);
-        let table = other.table::<Row<Due>>("t:");
-        for index in ["path", "expression"] {
-            assert_refused(other.lookup(index).before(NOW).await.err());
-            assert_refused(table.lookup(index).before(NOW).await.err());
-            let in_tx = other.transaction(async |tx| tx.lookup(&table, index).before(NOW).await);
-            assert_refused(in_tx.await.err());
-        }
+    put_all(&owner, rows.collect()).await;
+    let handles = [owner.clone(), guest.clone(), remote(&owner)];
+    for db in &handles {
+        let errors = errors_of_reads(db).await;
+        assert!(errors.iter().all(Option::is_none), "{errors:?}");
     }
-    // A server that does not give the rules of an index still answers the lookup.
-    let older = remote_without(&db, 19);
-    assert_eq!(older.lookup("path").before(NOW).await.unwrap().records.len(), 1);
-    db.shutdown().await.unwrap();
+
+    for (number, text) in [
+        (0, "Wed, 6 Jan"),
+        (ROWS / 2, "Oct 5, 2027"),
+        (ROWS - 1, "2027-01-05"),
+    ] {
+        put(&owner, &key(number), json!(text)).await;
+        for db in &handles {
+            for error in errors_of_reads(db).await {
+                let message = assert_refused(error);
+                assert!(message.contains(&key(number)), "{message}");
+            }
+        }
+        put(&owner, &key(number), json!(9)).await;
+    }
+    guest.shutdown().await.unwrap();
+    owner.shutdown().await.unwrap();
 }
 
 #[tokio::test]
-async fn words_are_no_times_even_if_all_rows_have_them() {
+async fn words_and_the_texts_of_other_tables_are_no_times() {
     let db = open().await;
     db.ensure_index("due", "$.due").await.unwrap();
     put(&db, "t:a", json!("never")).await;
+    put(&db, "u:a", json!(TEXT)).await;
     let table = db.table::<Row<Due>>("t:");
     assert!(table.lookup("due").before(NOW).await.unwrap().is_empty());
-    let query = || db.query().filter(DUE).bind("now", NOW);
-    assert!(query().await.unwrap().records.is_empty());
+    assert!(
+        table
+            .query()
+            .filter(DUE)
+            .bind("now", NOW)
+            .await
+            .unwrap()
+            .is_empty()
+    );
     let write = db.delete("t:a").if_true(DUE).bind("now", NOW);
     assert_eq!(write.await.unwrap_err().code(), "condition_failed");
-
-    // Neither has taken the word as a proof for later rows.
-    put(&db, "t:b", json!(TEXT)).await;
-    assert_refused(table.lookup("due").before(NOW).await.err());
-    assert_refused(query().await.err());
+    assert_refused(db.lookup("due").before(NOW).await.err());
     db.shutdown().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_correct_program_pays_once_although_nothing_is_due() {
+async fn a_type_with_text_fails_a_read_without_any_row() {
+    let db = open().await;
+    db.ensure_index("path", "$.due").await.unwrap();
+    db.ensure_index("expression", "value.due").await.unwrap();
+    let other = remote(&db);
+    let table = other.table::<Row<String>>("t:");
+    for index in ["path", "expression"] {
+        assert_refused(table.lookup(index).before(NOW).await.err());
+        let in_tx = other.transaction(async |tx| tx.lookup(&table, index).before(NOW).await);
+        assert_refused(in_tx.await.err());
+    }
+    assert_refused(table.query().filter(DUE).bind("now", NOW).await.err());
+    assert_refused(table.watch().filter(DUE).bind("now", NOW).await.err());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_read_with_a_time_is_one_call_and_an_older_node_still_answers_it() {
     let db = open().await;
     db.ensure_index("due", "$.due").await.unwrap();
-    put(&db, "t:a", json!(9)).await;
-    put(&db, "t:b", json!("never")).await;
-    let (other, calls) = counting(&db);
-    let empty = other.table::<Row<Time>>("u:");
-    let poll = async || {
-        other.lookup("due").before(NOW).await.unwrap();
-        other.query().filter(DUE).bind("now", NOW).await.unwrap();
-        empty.lookup("due").before(NOW).await.unwrap();
-    };
-    poll().await;
-    calls.store(0, Relaxed);
-    poll().await;
-    other.query().filter("value.due < 5").await.unwrap();
-    assert_eq!(calls.load(Relaxed), 4);
+    put(&db, "t:a", json!(1)).await;
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&calls);
+    let counting = remote_with(&db, move |attempt| {
+        counter.fetch_add(usize::from(!attempt.call.is_empty()), Relaxed);
+        async {}
+    });
+    for other in [counting, remote_without(&db, 42), remote_without(&db, 43)] {
+        assert_eq!(other.lookup("due").before(NOW).await.unwrap().records.len(), 1);
+        let found = other.query().filter(DUE).bind("now", NOW).await;
+        assert_eq!(found.unwrap().records.len(), 1);
+    }
+    assert_eq!(calls.load(Relaxed), 2);
     db.shutdown().await.unwrap();
 }
 
@@ -139,17 +185,16 @@ async fn reads_and_conditions_refuse_a_time_in_text_without_a_type() {
             "value.due in [now]",
             "now - value.due > 60",
             "!(value.due > now)",
+            "value.due < now || has(value.urgent)",
+            "!(value.due > now && version == 1)",
+            "has(value.due) ? value.due < now : false",
+            "(has(value.due) ? value.due : 0) < now",
         ] {
             assert_refused(query(filter).await.err());
             assert_refused(query(filter).delete_where().await.err());
         }
     }
     let revision = db.revision();
-    assert_refused(query(DUE).count().await.err());
-    let table = db.table::<Row<Due>>("t:");
-    assert_refused(table.query().filter(DUE).bind("now", NOW).await.err());
-    assert_refused(table.watch().filter(DUE).bind("now", NOW).await.err());
-    assert_refused(db.watch().prefix("t:").only_if(DUE).bind("now", NOW).await.err());
     assert_refused(db.put("t:b", "x").if_true(DUE).bind("now", NOW).await.err());
     assert_refused(db.delete("t:b").if_true(DUE).bind("now", NOW).await.err());
     assert_eq!(db.revision(), revision);
@@ -157,7 +202,7 @@ async fn reads_and_conditions_refuse_a_time_in_text_without_a_type() {
 }
 
 #[tokio::test]
-async fn text_in_records_that_a_filter_excludes_does_no_harm() {
+async fn text_in_records_that_other_conditions_decide_does_no_harm() {
     let db = open().await;
     db.put_doc("t:a", &json!({"kind": "new", "due": 1}))
         .await
@@ -167,68 +212,88 @@ async fn text_in_records_that_a_filter_excludes_does_no_harm() {
         .unwrap();
     let due = || db.query().filter(DUE).bind("now", NOW);
     let of_kind = |kind| due().filter("value.kind == kind").bind("kind", kind);
-    assert_eq!(due().prefix("t:a").await.unwrap().records.len(), 1);
-    assert_eq!(of_kind("new").await.unwrap().records.len(), 1);
-    assert_refused(of_kind("old").await.err());
-    let unchecked = db.query().filter(DUE).bind("now", NOW.as_micros());
-    assert_eq!(unchecked.await.unwrap().records.len(), 1);
-    for either in [
-        r#"value.due < now || value.due < "Wed""#,
-        r#"(value.kind == "new" && value.due < now) || value.kind == "old""#,
-    ] {
-        let found = db.query().filter(either).bind("now", NOW).await.unwrap();
-        assert_eq!(found.records.len(), 2, "{either}");
+    for has_index in [false, true] {
+        if has_index {
+            db.ensure_index("due", "$.due").await.unwrap();
+        }
+        assert_eq!(due().prefix("t:a").await.unwrap().records.len(), 1);
+        assert_eq!(due().suffix("a").await.unwrap().records.len(), 1);
+        assert_eq!(of_kind("new").await.unwrap().records.len(), 1);
+        assert_refused(of_kind("old").await.err());
+        let unchecked = db.query().filter(DUE).bind("now", NOW.as_micros());
+        assert_eq!(unchecked.await.unwrap().records.len(), 1);
+        for either in [
+            r#"value.due < now || value.due < "Wed""#,
+            r#"(value.kind == "new" && value.due < now) || value.kind == "old""#,
+            r#"value.kind == "new" ? value.due < now : true"#,
+        ] {
+            let found = db.query().filter(either).bind("now", NOW).await.unwrap();
+            assert_eq!(found.records.len(), 2, "{either}");
+        }
     }
-
-    let (other, calls) = counting(&db);
-    let new = || other.query().filter(r#"value.kind == "new" && value.due < now"#);
-    new().bind("now", NOW).await.unwrap();
-    calls.store(0, Relaxed);
-    new().bind("now", NOW).await.unwrap();
-    assert_eq!(calls.load(Relaxed), 1);
     db.shutdown().await.unwrap();
 }
 
 #[tokio::test]
-async fn rows_from_before_a_change_of_the_type_are_not_left_out() {
-    let db = open().await;
-    put(&db, "t:new", json!(1)).await;
-    put(&db, "t:old", json!(TEXT)).await;
-    let table = db.table::<Row<Time>>("t:");
-    assert_refused(table.query().filter(DUE).bind("now", NOW).await.err());
-    db.shutdown().await.unwrap();
-}
-
-#[tokio::test]
-async fn a_leading_value_without_text_proves_nothing_about_another() {
+async fn an_index_is_checked_within_the_leading_values_and_at_the_revision_of_the_read() {
     let db = open().await;
     db.ensure_index("due", "($.state, $.due)").await.unwrap();
-    db.put_doc("t:a", &json!({"state": "running", "due": 1}))
-        .await
-        .unwrap();
-    db.put_doc("t:b", &json!({"state": "queued", "due": TEXT}))
-        .await
-        .unwrap();
-    let due = |state| db.lookup("due").within(state).before(NOW);
-    assert_eq!(due("running").await.unwrap().records.len(), 1);
-    assert_refused(due("queued").await.err());
+    let put = async |key: &str, state: &str, due: Value| {
+        let row = json!({"state": state, "due": due});
+        db.put_doc(key, &row).await.unwrap().revision
+    };
+    let without_text = put("t:a", "running", json!(1)).await;
+    let with_text = put("t:b", "queued", json!(TEXT)).await;
+    let errors = async |state: &str, revision| {
+        let query = db.query().filter("value.state == state && value.due < now");
+        let query = query.bind("state", state).bind("now", NOW).revision(revision);
+        let lookup = db.lookup("due").within(state).before(NOW).revision(revision);
+        [query.await.err(), lookup.await.err()]
+    };
+    for is_corrected in [false, true] {
+        if is_corrected {
+            put("t:b", "queued", json!(2)).await;
+        }
+        assert!(errors("running", with_text).await.iter().all(Option::is_none));
+        assert!(errors("queued", without_text).await.iter().all(Option::is_none));
+        for error in errors("queued", with_text).await {
+            assert_refused(error);
+        }
+    }
+    assert!(errors("queued", db.revision()).await.iter().all(Option::is_none));
     db.shutdown().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_program_with_many_leading_values_or_ranges_pays_for_few() {
-    let db = open().await;
-    db.ensure_index("due", "($.user, $.due)").await.unwrap();
-    let (other, calls) = counting(&db);
-    for user in 10..10 + PROBED_PARTS_MAX * 2 {
-        let key = format!("t:{user}");
-        db.put_doc(&key, &json!({"user": key, "due": 1})).await.unwrap();
-        calls.store(0, Relaxed);
-        let found = other.lookup("due").within(key.as_str()).before(NOW).await;
-        assert_eq!(found.unwrap().records.len(), 1);
-        let found = other.query().from(&key).filter(DUE).bind("now", NOW).await;
-        assert_eq!(found.unwrap().records.len(), 1);
+async fn a_watch_fails_at_the_change_that_has_a_time_in_text() {
+    let node = open().await;
+    for db in [node.clone(), remote(&node)] {
+        let table = db.table::<Row<Due>>("t:");
+        let mut rows = table.watch().filter(DUE).bind("now", NOW).await.unwrap();
+        let watch = || db.watch().prefix("t:").only_if(DUE).bind("now", NOW);
+        let mut keys = watch().await.unwrap();
+        for due in [json!(9), json!("never"), json!(1)] {
+            put(&db, "t:a", due).await;
+        }
+        put(&db, "t:b", json!(TEXT)).await;
+        put(&db, "t:c", json!(2)).await;
+
+        let first = keys.next().await.unwrap().unwrap();
+        assert_eq!(first.events[0].key.to_string(), "t:a");
+        assert_eq!(first.events[0].previous, None);
+        assert_refused(keys.next().await.unwrap().err());
+        assert!(keys.next().await.is_none());
+        assert_eq!(keys.position(), first.position);
+
+        let mut next_row = async || rows.next().await.unwrap().unwrap().events.remove(0);
+        assert_eq!(next_row().await.unwrap().id, "a");
+        assert_refused(next_row().await.err());
+        assert_eq!(next_row().await.unwrap().id, "c");
+
+        let mut deletions = watch().await.unwrap();
+        db.delete("t:b").await.unwrap();
+        assert_refused(deletions.next().await.unwrap().err());
+        table.clear().await.unwrap();
     }
-    assert_eq!(calls.load(Relaxed), 2);
-    db.shutdown().await.unwrap();
+    node.shutdown().await.unwrap();
 }

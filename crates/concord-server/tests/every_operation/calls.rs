@@ -5,6 +5,7 @@
 
 use concord_kv::interface::room;
 use concord_kv::lease::LeaseId;
+use concord_kv::table::Time;
 use concord_kv::txn::prefix;
 use concord_kv::{Error, Revision};
 
@@ -12,7 +13,7 @@ use super::client::Answer;
 use super::store::Store;
 use crate::operations;
 
-pub(crate) const LARGE: [&str; 21] = [
+pub(crate) const LARGE: [&str; 23] = [
     "get",
     "exists",
     "ttl",
@@ -22,6 +23,8 @@ pub(crate) const LARGE: [&str; 21] = [
     "query",
     "lookup",
     "lookup_rows",
+    "lookup_among",
+    "query_with_times",
     "lease",
     "leases",
     "changes",
@@ -75,6 +78,18 @@ async fn call(store: &Store, name: &str) -> Result<(), Error> {
             let rows = db.table::<serde::de::IgnoredAny>("row:");
             let found = db.transaction(async |tx| tx.lookup(&rows, "n").from(0).limit(1_000).await);
             found.await.map(drop)
+        }
+        "lookup_among" => {
+            let rows = db.table::<serde::de::IgnoredAny>("row:");
+            let lookup = rows.lookup("n").from(Time::from_micros(0));
+            lookup.limit(10_000).page().await.map(drop)
+        }
+        "query_with_times" => {
+            let query = db
+                .query()
+                .prefix("big:")
+                .filter("key != \"\" || value.n >= start");
+            query.bind("start", Time::from_micros(0)).await.map(drop)
         }
         "lease" => db.lease_info(LeaseId::new(7)).limit(10_000).await.map(drop),
         "leases" => db.leases().limit(10_000).await.map(drop),

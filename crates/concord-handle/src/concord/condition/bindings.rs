@@ -2,12 +2,12 @@
 
 use std::io;
 
-use concord_core::expr::Expression;
+use concord_core::expr::{Expr, Expression, Literal, TimeCheck};
 use concord_query::expression::Parameters;
 use serde::Serialize;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
-use crate::concord::text_times::{self, ComparedField};
+use crate::concord::text_times;
 use crate::error::Error;
 use crate::shape::RowType;
 
@@ -16,8 +16,8 @@ use crate::shape::RowType;
 pub(in crate::concord) struct Bindings {
     /// Names with their constants, or the error of the first value that serde could not write.
     constants: Result<Vec<(String, String)>, Error>,
-    /// The names whose value is a `Time`.
-    times: Vec<String>,
+    /// The integers that are bound as a `Time`.
+    pub(in crate::concord) times: Vec<Literal>,
     /// The type of the rows, if the expressions are those of a table.
     pub(in crate::concord) row: Option<RowType>,
 }
@@ -42,37 +42,44 @@ impl Bindings {
                 self.constants = Err(Parameters::invalid(name, &format!("cannot be written: {error}")));
             }
         }
-        if text_times::has_time::<V>() {
-            self.times.push(name.to_owned());
+        if text_times::has_time::<V>()
+            && let Ok(constant) = Parameters::new().parse(&String::from_utf8_lossy(&text))
+        {
+            self.times.extend(integers(constant.root()));
         }
     }
 
-    /// Returns the fields that filters compare with a `Time`, for a check of the stored rows. Fails for a field that
-    /// the table stores as text.
-    pub(in crate::concord) fn compared_fields<'a>(
+    /// Fails if a filter compares a `Time` with a field that the table stores as text.
+    pub(in crate::concord) fn check_type<'a>(
         &self,
         filters: impl Iterator<Item = &'a str>,
-    ) -> Result<Vec<ComparedField>, Error> {
-        let (Ok(constants), [_, ..]) = (&self.constants, self.times.as_slice()) else {
-            return Ok(Vec::new());
+    ) -> Result<(), Error> {
+        let (Some(row), Ok(constants), [_, ..]) = (&self.row, &self.constants, self.times.as_slice()) else {
+            return Ok(());
         };
         let mut parameters = Parameters::new();
         for (name, constant) in constants {
-            match self.times.contains(name) {
-                true => parameters.bind(name, text_times::TIME_CONSTANT)?,
-                false => parameters.bind(name, constant)?,
-            }
+            parameters.bind(name, constant)?;
         }
         // The request itself reports an invalid filter, with the position of the error.
-        let filters: Vec<_> = filters
-            .filter_map(|filter| parameters.parse(filter).ok())
-            .collect();
-        text_times::compared_fields(&filters, self.row.as_ref())
+        let mut filters = filters.filter_map(|filter| parameters.parse(filter).ok());
+        filters.try_for_each(|filter| text_times::check_type_for_filter(row, &filter, &self.times))
     }
 
     pub(in crate::concord) fn into_constants(self) -> Result<Vec<(String, String)>, Error> {
         self.constants
     }
+}
+
+/// Returns the integers in a constant.
+fn integers(constant: &Expr) -> Vec<Literal> {
+    if let Expr::List(items) = constant {
+        return items.iter().flat_map(integers).collect();
+    }
+    let Expr::Literal(integer @ Literal::Integer(_)) = constant else {
+        return Vec::new();
+    };
+    vec![integer.clone()]
 }
 
 /// The only expression of a builder, with its parameters. Both can be given in any order.
@@ -83,14 +90,16 @@ pub(in crate::concord) struct Predicate {
 }
 
 impl Predicate {
-    /// See [`Bindings::compared_fields`]. [`Predicate::parse`] returns its error.
-    pub(in crate::concord) fn compared_fields(&self) -> Vec<ComparedField> {
-        let filters = self.text.as_deref().into_iter();
-        self.bindings.compared_fields(filters).unwrap_or_default()
+    /// Returns the check of the records if the expression has a `Time`. [`Predicate::parse`] returns any error.
+    pub(in crate::concord) fn time_check(&self) -> Option<TimeCheck> {
+        if self.bindings.times.is_empty() {
+            return None;
+        }
+        TimeCheck::new(&self.clone().parse().ok()??, &self.bindings.times)
     }
 
     pub(in crate::concord) fn parse(self) -> Result<Option<Expression>, Error> {
-        self.bindings.compared_fields(self.text.as_deref().into_iter())?;
+        self.bindings.check_type(self.text.as_deref().into_iter())?;
         let mut parameters = Parameters::new();
         for (name, constant) in self.bindings.constants? {
             parameters.bind(&name, &constant)?;

@@ -9,17 +9,17 @@ use std::marker::PhantomData;
 use concord_core::expr::Arithmetic;
 use concord_core::ids::Revision;
 use concord_core::key::{Key, KeyRange};
+use concord_core::options::ReadPlan;
 use concord_core::record::Record;
 use concord_core::txn::extension::{IndexRules, Selection};
 use concord_core::value::Value;
-use concord_core::view::IndexRequest;
+use concord_core::view::{IndexRequest, LookupKeys};
 use concord_query::IndexCursor;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::state::{Change, State, within};
 use super::{Tx, typed_rows};
-use crate::concord::text_times::TimeFields;
 use crate::concord::{IndexValue, Lookup, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
 use crate::limits::SCAN_PAGE_DEFAULT;
@@ -101,7 +101,7 @@ impl Tx {
                 let message = format!("the lookup finds over {} bytes: narrow it", search.bytes_max);
                 return Err(Error::new(ErrorKind::BatchTooLarge, message));
             }
-            // The pages can be full of the rows of other tables.
+            // A node of the release before also counts the rows of other tables towards a page.
             request.limit = (request.limit * 4).min(SCAN_PAGE_DEFAULT);
             (page_rules, page) = self.read_entries(&request, &search.keys, page.cursor).await?;
         }
@@ -123,6 +123,17 @@ impl Tx {
         self.at_revision(read, |(_, page)| page.revision)
             .await
             .map_err(explained)
+    }
+
+    /// Lets the node check the times of a lookup, at the revision of the transaction.
+    async fn check_times(&self, lookup: Lookup<'_>) -> Result<(), Error> {
+        let read = |plan: ReadPlan, revision: Option<Revision>| {
+            let first = lookup.clone().plan(plan).keys_only().limit(1);
+            revision.into_iter().fold(first, Lookup::revision).into_future()
+        };
+        self.at_revision(read, |page: &LookupPage| page.revision)
+            .await
+            .map(drop)
     }
 
     /// Completes the rules of an index that calculates.
@@ -315,30 +326,32 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxLookup<'a, K, T>
 
     fn into_future(self) -> Self::IntoFuture {
         // This part is not generic, so that it is compiled once.
-        fn look_up(
-            tx: &Tx,
+        fn look_up<'t>(
+            tx: &'t Tx,
             search: Result<Search, Error>,
-            time_fields: Option<(TimeFields, String, RowType)>,
-        ) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
+            with_times: Option<Lookup<'t>>,
+        ) -> Operation<'t, Result<Vec<(Key, Value)>, Error>> {
             Operation::waiting(async move {
                 let rows = tx.look_up(search?).await?;
-                if let Some((fields, prefix, row)) = time_fields {
-                    let plan = tx.concord.read_plan();
-                    fields.check(&tx.concord, plan, &prefix, Some(row)).await?;
+                if let Some(lookup) = with_times {
+                    tx.check_times(lookup).await?;
                 }
                 Ok(rows)
             })
         }
-        let time_fields = self.lookup.time_fields();
-        let time_fields = time_fields.map(|fields| (fields, self.prefix.clone(), RowType::read_by::<T>()));
+        let keys = KeyRange::prefix(self.prefix.clone());
+        let with_times = self.lookup.has_time().then(|| {
+            let lookup = self.lookup.clone();
+            lookup.of_rows(LookupKeys::Range(keys.clone()), RowType::read_by::<T>())
+        });
         let request = self.checked.and_then(|()| self.lookup.request_of_rows());
         let search = request.map(|request| Search {
             request,
-            keys: KeyRange::prefix(self.prefix.clone()),
+            keys,
             limit: self.limit,
             bytes_max: usize::MAX,
         });
-        typed_rows(self.prefix, look_up(self.tx, search, time_fields))
+        typed_rows(self.prefix, look_up(self.tx, search, with_times))
     }
 }
 

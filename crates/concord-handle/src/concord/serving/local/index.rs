@@ -1,19 +1,27 @@
 //! Reads indexes from a view of the node.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use concord_auth::Read;
-use concord_core::index::{IndexName, IndexStatus};
+use concord_core::expr::TextTime;
+use concord_core::index::{IndexDefinition, IndexName, IndexStatus};
 use concord_core::options::ReadPlan;
-use concord_core::view::{IndexPage, IndexRequest, ViewError};
+use concord_core::view::{IndexPage, IndexRequest, LookupKeys, ViewError};
 use concord_node::not_found::Named;
 use concord_node::room;
 use concord_node::service::AuthorizedView;
 use concord_query::IndexCursor;
 
+use super::lookup_rows::{not_covering, rules};
 use super::{Local, Reading};
+use crate::concord::text_times::refusal;
 use crate::concord::{LookupPage, Operation};
 use crate::error::Error;
 use crate::limits;
+
+/// A page, and the definition of its index if a table compares it with a time and the caller may know it.
+type Found = (LookupPage, Option<Arc<IndexDefinition>>);
 
 impl Local {
     /// Returns one index, or all.
@@ -35,11 +43,25 @@ impl Local {
 
     pub(in crate::concord) fn lookup(
         &self,
-        mut plan: ReadPlan,
+        plan: ReadPlan,
         request: IndexRequest,
         cursor: Option<IndexCursor>,
         keys_only: bool,
     ) -> Operation<'_, Result<LookupPage, Error>> {
+        let found = self.lookup_among(plan, request, 0, cursor, keys_only);
+        found.and_then(|found| Operation::ready(found.map(|(page, _)| page)))
+    }
+
+    /// Returns one page with the keys of the request. `times` has a bit for each field that the request compares with a time.
+    pub(in crate::concord) fn lookup_among(
+        &self,
+        mut plan: ReadPlan,
+        request: IndexRequest,
+        times: u32,
+        cursor: Option<IndexCursor>,
+        keys_only: bool,
+    ) -> Operation<'_, Result<Found, Error>> {
+        let asked = Asked { times, keys_only };
         if let Some(position) = cursor.as_ref().and_then(|cursor| cursor.position_in(&request)) {
             plan.continue_at(position.revision());
         }
@@ -53,7 +75,7 @@ impl Local {
                 .service()
                 .view_if_ready(self.caller(), &of_index(&request.name), &plan)
         {
-            let short = seen.and_then(|seen| short_page(&seen, &request, keys_only).transpose());
+            let short = seen.and_then(|seen| asked.short_page(&seen, &request).transpose());
             if let Some(page) = short.transpose() {
                 return Operation::ready(page);
             }
@@ -64,7 +86,7 @@ impl Local {
             if !keys_only {
                 room::enter(limits::PAGE_ROOM_BYTES).await?;
             }
-            if !is_long && let Some(page) = short_page(&seen, &request, keys_only) {
+            if !is_long && let Some(page) = asked.short_page(&seen, &request) {
                 return page;
             }
             let request = continued(request, cursor, &seen)?;
@@ -72,7 +94,7 @@ impl Local {
             let is_over = move || tokio::time::Instant::now() >= deadline;
             let read = move || {
                 let found = seen.view().lookup_until(&request, seen.filter(), is_over);
-                page(&seen, &request, found, keys_only)
+                asked.answer(&seen, &request, found, asked.text_time(&seen, &request, is_over))
             };
             self.running().searching(search, read).await?
         })
@@ -109,6 +131,11 @@ pub(super) fn continued(
     let position = cursor
         .position_in(&request)
         .ok_or_else(|| Error::invalid_request("cursor belongs to another lookup"))?;
+    // A page can end at a hidden key of any table, but at no visible key of another one.
+    let is_of_another_table = |key: &[u8]| !request.keys.contains(key) && seen.sight().shows(key);
+    if position.key().is_some_and(is_of_another_table) {
+        return Err(Error::invalid_request("cursor belongs to another table"));
+    }
     request.after = Some(position.clone());
     Ok(request)
 }
@@ -117,16 +144,85 @@ fn of_index(name: &IndexName) -> Read<'_> {
     Read::Lookup(name.as_str())
 }
 
-/// Returns `None` if the lookup turns out to be costly.
-fn short_page(
-    seen: &AuthorizedView,
-    request: &IndexRequest,
+/// The options of a lookup besides its request.
+#[derive(Clone, Copy)]
+struct Asked {
+    times: u32,
     keys_only: bool,
-) -> Option<Result<LookupPage, Error>> {
-    let found = seen
-        .view()
-        .lookup_short(request, seen.filter(), limits::PACK_INLINE_BYTES);
-    Some(page(seen, request, found.transpose()?, keys_only))
+}
+
+impl Asked {
+    /// Returns `None` if the lookup turns out to be costly.
+    fn short_page(self, seen: &AuthorizedView, request: &IndexRequest) -> Option<Result<Found, Error>> {
+        let found = seen
+            .view()
+            .lookup_short(request, seen.filter(), limits::PACK_INLINE_BYTES);
+        let found = found.transpose()?;
+        let text_time = self.text_time(seen, request, || true);
+        if text_time == Err(ViewError::TooManyOtherEntries) {
+            return None;
+        }
+        Some(self.answer(seen, request, found, text_time))
+    }
+
+    fn text_time(
+        self,
+        seen: &AuthorizedView,
+        request: &IndexRequest,
+        is_over: impl FnMut() -> bool,
+    ) -> Result<Option<TextTime>, ViewError> {
+        // The first page has checked the revision of all pages.
+        if self.times == 0 || request.after.is_some() {
+            return Ok(None);
+        }
+        seen.view()
+            .text_time_of_lookup(request, self.times, seen.filter(), is_over)
+    }
+
+    fn answer(
+        self,
+        seen: &AuthorizedView,
+        request: &IndexRequest,
+        found: Result<IndexPage, ViewError>,
+        text_time: Result<Option<TextTime>, ViewError>,
+    ) -> Result<Found, Error> {
+        let index = match &found {
+            Ok(page) => self.index_of_table(seen, request, !page.records.is_empty())?,
+            Err(ViewError::TooManyOtherEntries) => self.index_of_table(seen, request, false)?,
+            Err(_) => None,
+        };
+        let page = page(seen, request, found, self.keys_only)?;
+        if let Some(field) = text_time? {
+            let name = &request.name;
+            return Err(refusal(&format!("index {name}: {field}")).with("index", name.to_string()));
+        }
+        Ok((page, index))
+    }
+
+    /// Returns the definition if the handle needs it to check the type of its table. Fails for the index of another table,
+    /// which would find no row in silence. Only a caller that has got a row, or may read them all, learns either.
+    fn index_of_table(
+        self,
+        seen: &AuthorizedView,
+        request: &IndexRequest,
+        has_rows: bool,
+    ) -> Result<Option<Arc<IndexDefinition>>, Error> {
+        if request.keys == LookupKeys::All || has_rows && self.times == 0 {
+            return Ok(None);
+        }
+        let keys = request.keys.range();
+        if !has_rows && seen.filter_in(&keys).is_some() {
+            return Ok(None);
+        }
+        let rules = rules(seen, &request.name, &keys)?;
+        if let (LookupKeys::Tenants(own), Some(indexed)) = (&request.keys, rules.definition().tenant_rows())
+            && !own.prefix().starts_with(indexed.prefix())
+            && !indexed.prefix().starts_with(own.prefix())
+        {
+            return Err(not_covering(&request.name));
+        }
+        Ok((self.times != 0).then(|| Arc::new(rules.definition().clone())))
+    }
 }
 
 pub(super) fn page(

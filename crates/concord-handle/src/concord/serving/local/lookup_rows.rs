@@ -7,7 +7,7 @@ use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadPlan;
 use concord_core::txn::Keys;
 use concord_core::txn::extension::IndexRules;
-use concord_core::view::IndexRequest;
+use concord_core::view::{IndexRequest, LookupKeys, ViewError};
 use concord_node::room;
 use concord_node::service::AuthorizedView;
 use concord_query::IndexCursor;
@@ -24,7 +24,7 @@ impl Local {
     pub(in crate::concord) async fn lookup_rows(
         &self,
         plan: ReadPlan,
-        request: IndexRequest,
+        mut request: IndexRequest,
         keys: KeyRange,
         cursor: Option<IndexCursor>,
     ) -> Result<(IndexRules, LookupPage), Error> {
@@ -33,6 +33,7 @@ impl Local {
         let seen = self.view(whole, |whole| Read::Whole(whole), &plan).await?;
         let rules = rules(&seen, &request.name, &keys)?;
         room::enter(limits::PAGE_ROOM_BYTES).await?;
+        request.keys = LookupKeys::Range(keys);
         let request = continued(request, cursor, &seen)?;
         // Other reads may take long enough to delay other tasks of the runtime.
         let is_short = request.limit <= limits::SCAN_PAGE_DEFAULT
@@ -41,21 +42,20 @@ impl Local {
                 .revision
                 .is_none_or(|revision| revision == seen.view().revision())
             && seen.filter().is_none();
+        if is_short {
+            // This ends early among the entries of other tables. A transaction continues after a short page.
+            let found = seen.view().lookup_entries(&request, None, || true);
+            if found != Err(ViewError::TooManyOtherEntries) {
+                return Ok((rules, page(&seen, &request, found, false)?));
+            }
+        }
         let search = seen.search(deadline);
+        let is_over = move || tokio::time::Instant::now() >= deadline;
         let read = move || {
-            page(
-                &seen,
-                &request,
-                seen.view().lookup_entries(&request, seen.filter()),
-                false,
-            )
+            let found = seen.view().lookup_entries(&request, seen.filter(), is_over);
+            page(&seen, &request, found, false)
         };
-        let mut page = match is_short {
-            true => read()?,
-            false => self.running().searching(search, read).await??,
-        };
-        page.records.retain(|record| keys.contains(record.key.as_bytes()));
-        Ok((rules, page))
+        Ok((rules, self.running().searching(search, read).await??))
     }
 
     pub(in crate::concord) async fn index_mixes_numbers(
@@ -80,12 +80,14 @@ fn keys_of(range: &KeyRange) -> Keys {
     Keys::Range(range.clone())
 }
 
-fn rules(seen: &AuthorizedView, name: &IndexName, keys: &KeyRange) -> Result<IndexRules, Error> {
+pub(super) fn rules(seen: &AuthorizedView, name: &IndexName, keys: &KeyRange) -> Result<IndexRules, Error> {
     let rules = seen.view().index_rules(name, keys);
-    rules.ok_or_else(|| {
-        Error::new(
-            ErrorKind::NotFound,
-            format!("no index `{name}` covers this table"),
-        )
-    })
+    rules.ok_or_else(|| not_covering(name))
+}
+
+pub(super) fn not_covering(name: &IndexName) -> Error {
+    Error::new(
+        ErrorKind::NotFound,
+        format!("no index `{name}` covers this table"),
+    )
 }

@@ -1,6 +1,7 @@
 //! Answers queries from a view of the node.
 
 use concord_auth::Read;
+use concord_core::expr::Literal;
 use concord_core::ids::Revision;
 use concord_core::options::ReadPlan;
 use concord_node::room;
@@ -11,6 +12,7 @@ use tokio::time::Instant;
 use super::Local;
 use crate::answer::Answer;
 use crate::concord::query::{Step, compile, without_json};
+use crate::concord::text_times::refusal_of;
 use crate::error::{Error, ErrorKind};
 use crate::limits;
 
@@ -19,6 +21,7 @@ impl Local {
         &self,
         mut plan: ReadPlan,
         steps: &[Step],
+        times: &[Literal],
         output: Output,
         revision: Option<Revision>,
         cursor: Option<QueryCursor>,
@@ -35,6 +38,7 @@ impl Local {
         };
         let asked = compile(steps)?;
         let of_documents = without_json(steps).map(|steps| compile(&steps)).transpose()?;
+        let times = times.to_vec();
         if let Start::Behind(cursor) = &start
             && let Some(position) = cursor
                 .position_in(&asked)
@@ -67,7 +71,8 @@ impl Local {
                     query.shown_depends_on_document_index(&asked, seen.view(), seen.filter())
                 }
             });
-            let asked = of_documents.unwrap_or(asked);
+            let mut asked = of_documents.unwrap_or(asked);
+            asked.check_times(&times);
             let is_over = || Instant::now() >= deadline;
             let found = asked.run_shown(seen.view(), seen.filter(), output, &start, is_over);
             sealed(found, &seen)
@@ -104,6 +109,7 @@ fn refusal(error: QueryError) -> Error {
         QueryError::Invalid(invalid) => invalid.into(),
         QueryError::View(error) => error.into(),
         QueryError::ForeignCursor => Error::invalid_request(message),
+        QueryError::TextTime(found) => refusal_of(&found),
         QueryError::Stopped {
             stopped,
             scanned,

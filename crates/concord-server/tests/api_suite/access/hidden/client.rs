@@ -247,6 +247,7 @@ impl Client {
                     db.transaction(async |tx| tx.lookup(&rows, "n").from(i64::from(probe.n)).limit(2).await);
                 shown(&found.await)
             }
+            "lookup_among" | "query_with_times" => compare_time(db, name, probe).await,
             "lease" => shown(&db.lease_info(LeaseId::new(self.lease)).await),
             "leases" => shown(&db.leases().await),
             "locate_job" => shown(&db.queue::<()>(probe.name).get(&self.lease.to_string()).await),
@@ -286,4 +287,14 @@ impl Client {
             _ => panic!("add the call `{name}` here, or use its committed bytes"),
         }
     }
+}
+
+/// Makes one of the calls that compare the records with a time.
+async fn compare_time(db: &Concord, name: &str, probe: &Probe) -> Answer {
+    let time = concord_kv::table::Time::from_micros(i64::from(probe.n));
+    if name == "query_with_times" {
+        return shown(&db.query().filter("value.n == time").bind("time", time).await);
+    }
+    let rows = db.table::<serde_json::Value>(&probe.prefix);
+    shown(&rows.lookup("n").from(time).limit(2).page().await)
 }
