@@ -4,7 +4,6 @@
 //! An example that takes `&Concord` holds for an embedded node and for remote servers, because both have this type.
 #![doc = include_str!("../../../README.md")]
 #![doc = include_str!("../../../docs/guide/access.md")]
-#![doc = include_str!("../../../docs/guide/background.md")]
 #![doc = include_str!("../../../docs/guide/celery.md")]
 #![doc = include_str!("../../../docs/guide/changing-types.md")]
 #![doc = include_str!("../../../docs/guide/clients.md")]
@@ -26,6 +25,7 @@
 #![doc = include_str!("../../../docs/guide/transactions.md")]
 #![doc = include_str!("../../../docs/guide/undo.md")]
 #![doc = include_str!("../../../docs/guide/watches.md")]
+#![doc = include_str!("../../../docs/operations/tracing.md")]
 #![doc = include_str!("../../../docs/operations/voters.md")]
 
 #[cfg(test)]
