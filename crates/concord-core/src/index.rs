@@ -279,6 +279,15 @@ impl IndexDefinition {
         }
     }
 
+    /// Returns whether the index is meant for all of these rows.
+    #[must_use]
+    pub fn contains_all(&self, rows: &TenantRows) -> bool {
+        match &self.tenant_rows {
+            Some(own) => rows.prefix().starts_with(own.prefix()),
+            None => self.prefix.is_empty(),
+        }
+    }
+
     /// Returns how the values of a record are found: with several fields, those of the first one.
     #[must_use]
     pub const fn extractor(&self) -> &Extractor {

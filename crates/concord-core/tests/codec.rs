@@ -14,4 +14,5 @@ mod properties;
 mod requests;
 mod restores;
 mod subscriptions;
+mod tenant_indexes;
 mod versions;

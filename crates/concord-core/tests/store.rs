@@ -24,7 +24,7 @@ mod shown;
 mod size;
 mod snapshots;
 mod subscriptions;
-mod support;
+pub(crate) mod support;
 mod traces;
 mod traps;
 mod txns;

@@ -72,5 +72,5 @@ pub use concord_value::{Doc, ToDoc};
 pub use error::{Error, ErrorKind};
 pub use jobs::{Job, Queue, Schedule};
 pub use mirror::Mirror;
-pub use table::{KeyedTable, Table, Tx};
+pub use table::{KeyedTable, Table, TenantTable, Tx};
 pub use watch::Watcher;

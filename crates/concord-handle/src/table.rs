@@ -14,6 +14,7 @@ mod many;
 mod migrate;
 mod pages;
 mod rows;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -45,9 +46,13 @@ pub use self::cursor::RowCursor;
 pub use self::id::Id;
 pub use self::keyed::{KeyedRow, KeyedRows, KeyedTable};
 pub use self::many::{Clear, Cleared};
-pub use self::migrate::Migrated;
+pub use self::migrate::{Migrated, MigratedTenants};
 pub use self::pages::{Listed, RowPage};
 pub use self::rows::Rows;
+pub use self::tenants::{
+    EnsureTenantIndex, RowsOfTenants, TenantBatch, TenantEvent, TenantRow, TenantTable, TenantWatch,
+    TenantWatcher,
+};
 pub use self::time::Time;
 use self::transaction::Update;
 pub(crate) use self::transaction::{Attempts, Completion, Edit, Holder};
@@ -114,7 +119,7 @@ impl<T> Deref for Row<T> {
     }
 }
 
-/// The options of reads, for both kinds of table.
+/// The options of reads, for all kinds of table.
 macro_rules! read_levels {
     ($($plan:tt)+) => {
         /// Returns the table with this level for its reads, and for the start of a watch. Updates and transactions are

@@ -11,7 +11,7 @@ use std::ops::Bound;
 use std::str::FromStr;
 
 use concord_core::key::KeyRange;
-use concord_core::view::{Direction, IndexPosition, IndexRequest, ScanPosition};
+use concord_core::view::{Direction, IndexPosition, IndexRequest, LookupKeys, ScanPosition};
 
 pub(crate) const FINGERPRINT_BYTES: usize = 8;
 
@@ -242,6 +242,10 @@ fn lookup_fingerprint(lookup: &IndexRequest) -> [u8; FINGERPRINT_BYTES] {
         hash.byte(kind);
         // Every constant has exactly one debug form.
         hash.bytes(format!("{value:?}").as_bytes());
+    }
+    // The key of the position tells other tables apart, but a row of one tenant is also a row of all.
+    if let LookupKeys::Tenants(rows) = &lookup.keys {
+        hash.bytes(rows.prefix());
     }
     hash.finish()
 }

@@ -1,6 +1,7 @@
 //! Secondary indexes: what they find is what a full scan finds, after every history.
 
 mod fields;
+mod tenants;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -26,6 +26,7 @@ use concord_core::options::ReadPlan;
 use concord_core::restore::PastRestore;
 use concord_core::settings::Settings;
 use concord_core::subscription::SubscriptionName;
+use concord_core::tenant_rows::TenantRows;
 use concord_core::txn::extension::IndexRules;
 use concord_core::undo::Report;
 use concord_core::view::{
@@ -195,7 +196,7 @@ calls! { local:
         = later!(local.create_token(request));
 
     40 Reads indexes[plan](name: Option<IndexName>) -> Answer<Vec<IndexStatus>>
-        = local.indexes(plan, name);
+        = local.indexes_by_prefix(plan, name);
     41 Reads index_mixes_numbers[plan](name: IndexName, keys: KeyRange) -> bool
         = later!(local.index_mixes_numbers(plan, name, keys));
     42 Reads lookup_among[plan](request: IndexRequest, keys: LookupKeys, times: u32, cursor: Option<IndexCursor>, keys_only: bool)
@@ -291,6 +292,11 @@ calls! { local:
         = later!(local.queue_status(plan, queue, now));
     103 Change revert_part[plan](request: UndoRequest, last: Option<Revision>) -> Report
         = later!(local.undo(plan, request, last, UndoMode::Part));
+
+    110 Reads scan_tenant_rows[plan](request: ScanRequest, rows: TenantRows, cursor: Option<Cursor>) -> Page
+        = later!(local.scan_tenant_rows(plan, request, rows, cursor));
+    111 Reads index_statuses[plan](name: Option<IndexName>) -> Answer<Vec<IndexStatus>>
+        = local.indexes(plan, name);
 
     140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
         = later!(local.choose_cluster(keep, shown));

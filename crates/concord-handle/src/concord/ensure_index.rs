@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::command::Command;
-use concord_core::index::{Extractor, IndexDefinition, IndexProgress, IndexStatus};
+use concord_core::index::{Extractor, IndexDefinition, IndexProgress, IndexStatus, UniqueAmong};
+use concord_core::tenant_rows::TenantRows;
 use tokio::time::Instant;
 
 pub(super) use self::typed::{document_of, path_of};
@@ -44,7 +45,9 @@ impl Concord {
             name: name.as_ref().to_owned(),
             extractor: extractor.to_owned(),
             prefix: Bytes::new(),
+            tenant_rows: None,
             unique: false,
+            among: UniqueAmong::AllTenants,
             json: false,
             prefers_json: false,
             row_type: None,
@@ -61,7 +64,9 @@ pub struct EnsureIndex<'a> {
     name: String,
     extractor: String,
     prefix: Bytes,
+    tenant_rows: Option<TenantRows>,
     unique: bool,
+    among: UniqueAmong,
     json: bool,
     prefers_json: bool,
     row_type: Option<RowType>,
@@ -85,6 +90,18 @@ impl<'a> EnsureIndex<'a> {
     pub fn json(mut self) -> Self {
         self.json = true;
         self
+    }
+
+    /// Indexes the rows of a table of all tenants, in place of a prefix.
+    pub(crate) fn of_tenants(mut self, rows: TenantRows) -> Self {
+        self.tenant_rows = Some(rows);
+        self
+    }
+
+    /// Makes such an index unique.
+    pub(crate) fn unique_among(mut self, among: UniqueAmong) -> Self {
+        self.among = among;
+        self.unique()
     }
 
     /// Lets a new index read JSON text, but accepts an existing one that does not.
@@ -113,7 +130,8 @@ impl<'a> EnsureIndex<'a> {
 
     fn create(&self, json: bool) -> Write<'a, CreateIndex> {
         let create = self.concord.create_index(&self.name, &self.extractor);
-        let create = create.prefix(&self.prefix);
+        let mut create = create.prefix(&self.prefix);
+        create.kind.tenants = self.tenant_rows.clone().map(|rows| (rows, self.among));
         let create = if json { create.json() } else { create };
         if self.unique { create.unique() } else { create }
     }
@@ -152,7 +170,11 @@ impl<'a> EnsureIndex<'a> {
                     match self.create(self.json || adds_json).await {
                         Ok(_) => *has_built = true,
                         // The cluster does not have machine version 4 yet.
-                        Err(error) if adds_json && error.kind() == ErrorKind::Unsupported => {
+                        Err(error)
+                            if adds_json
+                                && self.tenant_rows.is_none()
+                                && error.kind() == ErrorKind::Unsupported =>
+                        {
                             adds_json = false
                         }
                         // Another process was faster. The next read compares its definition.
@@ -227,7 +249,12 @@ fn check(
 }
 
 fn describe(index: &IndexDefinition) -> String {
-    let unique = if index.is_unique() { "unique " } else { "" };
+    let unique = match (index.is_unique(), index.is_unique_per_tenant()) {
+        (true, true) => "unique per tenant ",
+        (true, false) => "unique ",
+        (false, _) => "",
+    };
+    let index = index.with_pattern_as_prefix();
     let json = if index.reads_json() { " with JSON text" } else { "" };
     let (extractor, prefix) = (index.extractor_text(), index.prefix().escape_ascii());
     format!("{unique}on `{extractor}` of the keys `{prefix}*`{json}")

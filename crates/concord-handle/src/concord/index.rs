@@ -9,10 +9,11 @@ use bytes::Bytes;
 use concord_core::command::Command;
 use concord_core::expr::Literal;
 use concord_core::ids::Revision;
-use concord_core::index::{IndexDefinition, IndexField, IndexName, IndexStatus, tuple};
+use concord_core::index::{IndexDefinition, IndexField, IndexName, IndexStatus, UniqueAmong, tuple};
 use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
 use concord_core::reply::Reply;
+use concord_core::tenant_rows::TenantRows;
 use concord_core::view::{Direction, IndexRequest, LookupKeys};
 use concord_query::{IndexCursor, extractor};
 use futures::Stream;
@@ -63,6 +64,7 @@ impl Concord {
             name: name_of(name),
             fields: fields_of(extractor),
             prefix: Bytes::new(),
+            tenants: None,
             unique: false,
             fill: true,
             reads_json: false,
@@ -168,6 +170,8 @@ pub struct CreateIndex {
     name: Result<IndexName, Error>,
     fields: Result<Vec<IndexField>, Error>,
     prefix: Bytes,
+    /// In place of the prefix.
+    pub(super) tenants: Option<(TenantRows, UniqueAmong)>,
     unique: bool,
     fill: bool,
     reads_json: bool,
@@ -206,6 +210,10 @@ impl WriteKind for CreateIndex {
 
     fn command(self) -> Result<Command, Error> {
         let definition = IndexDefinition::of_fields(self.name?, self.prefix, self.fields?, self.unique)?;
+        let definition = match self.tenants {
+            Some((rows, among)) => definition.of_tenants(rows, among),
+            None => definition,
+        };
         Ok(Command::CreateIndex {
             definition: Arc::new(if self.reads_json {
                 definition.reading_json()
@@ -282,7 +290,7 @@ impl<'a> IntoFuture for ListIndexes<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        call::indexes(self.concord, self.plan, None)
+        statuses(self.concord, self.plan, None)
     }
 }
 
@@ -305,11 +313,21 @@ impl<'a> IntoFuture for GetIndex<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let found = call::checked(self.name, |name| {
-            call::indexes(self.concord, self.plan, Some(name))
-        });
+        let found = call::checked(self.name, |name| statuses(self.concord, self.plan, Some(name)));
         found.and_then(|found| Operation::ready(found.and_then(only_status)))
     }
+}
+
+/// Reads one index, or all. A server of release 0.12.0 has only the older call, and no index that needs the newer one.
+fn statuses(
+    concord: &Concord,
+    plan: ReadPlan,
+    name: Option<IndexName>,
+) -> Operation<'_, Result<Answer<Vec<IndexStatus>>, Error>> {
+    call::index_statuses(concord, plan, name.clone()).and_then(move |found| match found {
+        Err(error) if error.kind() == ErrorKind::Unsupported => call::indexes(concord, plan, name),
+        found => Operation::ready(found),
+    })
 }
 
 /// Returns the status in the answer for one name. A missing index is an error of the call, and no empty list.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use bytes::Bytes;
 use concord_core::index::{Extractor, PathStep};
 use concord_core::key::Key;
+use concord_core::tenant_rows::TenantRows;
 use concord_core::value::Value;
 use concord_input::value::distance;
 use concord_value::row::Presence;
@@ -29,6 +30,8 @@ const TYPO_NAME_BYTES_MIN: usize = 4;
 #[derive(Default)]
 pub(super) struct Guard {
     pub(super) prefix: Bytes,
+    /// The rows of an index of all tenants, whose prefix is empty.
+    pub(super) tenant_rows: Option<TenantRows>,
     /// The type of the table. Rows of other types may lack its fields.
     pub(super) type_name: &'static str,
     /// The paths at which a unique index would ignore an object.
@@ -78,7 +81,9 @@ impl Guard {
 
     /// Rejects a row with a value that the index would ignore, if it is unique.
     pub(super) fn check(&self, index: &str, row: &Written<'_>) -> Result<(), Error> {
-        if !row.key.as_bytes().starts_with(&self.prefix) {
+        let key = row.key.as_bytes();
+        if !key.starts_with(&self.prefix) || self.tenant_rows.as_ref().is_some_and(|rows| !rows.contains(key))
+        {
             return Ok(());
         }
         if row.type_name == self.type_name {

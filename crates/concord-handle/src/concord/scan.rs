@@ -8,6 +8,7 @@ use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::KeyRange;
 use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
+use concord_core::tenant_rows::TenantRows;
 use concord_core::view::{Direction, ScanOutput, ScanRequest};
 use concord_query::Cursor;
 use futures::Stream;
@@ -29,6 +30,8 @@ pub struct Scan<'a> {
     cursor: Option<Cursor>,
     plan: ReadPlan,
     kind: ScanKind,
+    /// If set, the scan reads only these rows.
+    tenant_rows: Option<&'a TenantRows>,
 }
 
 /// Decides the answer to a caller that may read no key of the range.
@@ -68,6 +71,7 @@ impl<'a> Scan<'a> {
             cursor: None,
             plan: concord.read_plan(),
             kind: ScanKind::Plain,
+            tenant_rows: None,
         }
     }
 
@@ -98,6 +102,12 @@ impl<'a> Scan<'a> {
 
     pub(crate) fn within(mut self, range: KeyRange) -> Self {
         self.request.range = range;
+        self
+    }
+
+    /// Reads only the rows of a table of all tenants. The scan must be ascending, and return values.
+    pub(crate) fn of_tenants(mut self, rows: &'a TenantRows) -> Self {
+        self.tenant_rows = Some(rows);
         self
     }
 
@@ -198,6 +208,22 @@ impl<'a> Scan<'a> {
         Some(super::spans::within("scan", reading).await)
     }
 
+    /// Like [`Scan::convert_in_place`], for the rows of a table of all tenants.
+    #[cfg(feature = "embedded")]
+    pub(crate) async fn convert_tenant_rows<T>(
+        &self,
+        limit: usize,
+        convert: impl Fn(concord_core::record::RecordRef<'_>) -> T,
+    ) -> Option<Result<Vec<T>, Error>> {
+        if self.cursor.is_some() {
+            return None;
+        }
+        let rows = self.tenant_rows?;
+        let local = self.concord.local().ok()?;
+        let reading = std::pin::pin!(local.convert_tenant_rows(self.plan, rows, limit, convert));
+        Some(super::spans::within("scan_tenant_rows", reading).await)
+    }
+
     /// Returns the same scan, continued after `cursor`, which contains the revision.
     pub(crate) fn behind(mut self, cursor: Cursor) -> Self {
         self.request.revision = None;
@@ -210,6 +236,9 @@ impl<'a> IntoFuture for Scan<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
+        if let Some(rows) = self.tenant_rows {
+            return call::scan_tenant_rows(self.concord, self.plan, self.request, rows.clone(), self.cursor);
+        }
         call::scan(self.concord, self.plan, self.request, self.cursor, self.kind)
     }
 }

@@ -3,6 +3,7 @@
 //! Each batch reads the newest state, so compaction cannot overtake a long migration. It commits only if its rows are
 //! unchanged. Otherwise each of them goes through [`Table::update`], which waits its turn among the writers of that row.
 
+mod tenants;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,7 @@ use concord_core::value::Value;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use self::tenants::MigratedTenants;
 use super::any::{id_text, parse_id};
 use super::{Id, KeyedTable, Row, Table, encode};
 use crate::concord::{Concord, Scan, unexpected_reply};
@@ -71,14 +73,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 
     async fn migrate_rows<K: Id>(&self, change: impl FnMut(&K, &mut T)) -> Result<Migrated, Error> {
         let mut done = Migrated { read: 0, changed: 0 };
-        let Err(error) = self.migrate_pages(change, &mut done).await else {
-            return Ok(done);
-        };
-        let (changed, cause) = (done.changed, error.message());
-        let message =
-            format!("the migration has changed {changed} rows, and its next step has failed: {cause}");
-        let error = error.with_message(message).with("changed", changed);
-        Err(if changed > 0 { error.after_write() } else { error })
+        match self.migrate_pages(change, &mut done).await {
+            Ok(()) => Ok(done),
+            Err(error) => Err(stopped(error, done.changed)),
+        }
     }
 
     async fn migrate_pages<K: Id>(
@@ -223,6 +221,14 @@ async fn commit(concord: &Concord, batch: &[(&Record, Value)]) -> Result<bool, E
         Err(error) if error.may_have_written() || error.kind().is_retryable() => Err(error),
         Err(_) => Ok(false),
     }
+}
+
+/// Returns the error of a migration that has changed so many rows before.
+fn stopped(error: Error, changed: u64) -> Error {
+    let cause = error.message();
+    let message = format!("the migration has changed {changed} rows, and its next step has failed: {cause}");
+    let error = error.with_message(message).with("changed", changed);
+    if changed > 0 { error.after_write() } else { error }
 }
 
 /// Names the row at which the migration has stopped. The detail `key` of a rejection can name another one, and stays.

@@ -132,7 +132,7 @@ impl<T: DeserializeOwned> Row<T> {
     /// Reads a record whose key starts with `prefix`. Only text, a compressed value and an error need a copy of it.
     #[cfg(feature = "embedded")]
     #[inline]
-    fn of_view(prefix: &str, record: concord_core::record::RecordRef<'_>) -> Result<Self, Error> {
+    pub(super) fn of_view(prefix: &str, record: concord_core::record::RecordRef<'_>) -> Result<Self, Error> {
         let stored = record.stored();
         if stored.format() == concord_core::value::ValueFormat::Document
             && !stored.is_packed()

@@ -169,10 +169,16 @@ pub struct IndexBody {
     pub name: String,
     /// The path, expression or fields that select the indexed values.
     pub extractor: String,
-    /// The prefix of the indexed keys. Empty: all keys.
+    /// The prefix of the indexed keys. Empty: all keys. With `all_tenants`, it begins with `*:`, which stands for any tenant.
     pub prefix: String,
+    /// Present and true if the index covers a table of all tenants.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    all_tenants: Option<bool>,
     /// Whether two records cannot have the same value.
     pub unique: bool,
+    /// Present and true if the index is unique only within each tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unique_per_tenant: Option<bool>,
     /// Present and true if text values are read as JSON too.
     #[serde(skip_serializing_if = "Option::is_none")]
     json: Option<bool>,
@@ -240,8 +246,10 @@ impl IndexBody {
         Self {
             name: definition.name().to_string(),
             extractor: definition.extractor_text(),
-            prefix: String::from_utf8_lossy(definition.prefix()).into_owned(),
+            prefix: String::from_utf8_lossy(definition.with_pattern_as_prefix().prefix()).into_owned(),
+            all_tenants: definition.tenant_rows().is_some().then_some(true),
             unique: definition.is_unique(),
+            unique_per_tenant: definition.is_unique_per_tenant().then_some(true),
             json: definition.reads_json().then_some(true),
             state,
             failure,

@@ -2,6 +2,7 @@
 
 mod http;
 mod recipes;
+mod table;
 
 use concord_kv::ErrorKind;
 use concord_kv::tenants::{Limit, Quota};

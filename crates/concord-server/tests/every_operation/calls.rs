@@ -13,13 +13,14 @@ use super::client::Answer;
 use super::store::Store;
 use crate::operations;
 
-pub(crate) const LARGE: [&str; 23] = [
+pub(crate) const LARGE: [&str; 24] = [
     "get",
     "exists",
     "ttl",
     "get_many",
     "history",
     "scan",
+    "scan_tenant_rows",
     "query",
     "lookup",
     "lookup_rows",
@@ -72,6 +73,10 @@ async fn call(store: &Store, name: &str) -> Result<(), Error> {
             .limit(10_000)
             .await
             .map(drop),
+        "scan_tenant_rows" => {
+            let rows = db.tenant_table::<serde::de::IgnoredAny>("0")?;
+            rows.list().limit(10_000).page().await.map(drop)
+        }
         "query" => db.query().prefix("big:").await.map(drop),
         "lookup" => db.lookup("n").from(0).limit(10_000).await.map(drop),
         "lookup_rows" => {

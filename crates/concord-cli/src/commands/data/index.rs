@@ -134,11 +134,16 @@ fn print(out: &mut Out, answer: &Value, indexes: &[IndexStatus]) -> Result<(), C
     let rows = indexes.iter().map(|status| {
         let index = IndexBody::new(status);
         let mark = status.definition.reads_json().then_some(" (parses JSON)");
+        let unique = if status.definition.is_unique_per_tenant() {
+            "per tenant"
+        } else {
+            "yes"
+        };
         vec![
             cell(&index.name),
             cell(&index.extractor) + mark.unwrap_or_default(),
             cell(&index.prefix),
-            or_empty(index.unique.then_some("yes")),
+            or_empty(index.unique.then_some(unique)),
             state_of(&index),
             index.entries.to_string(),
         ]

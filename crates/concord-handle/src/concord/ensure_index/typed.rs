@@ -14,9 +14,9 @@ use concord_core::record::Record;
 use concord_value::ToDoc as _;
 use futures::TryStreamExt as _;
 
-use crate::concord::Concord;
 use crate::concord::index_guard::{self, Guard, Unproven};
 use crate::concord::index_samples::Check;
+use crate::concord::{Concord, Scan};
 use crate::error::{Error, ErrorKind};
 use crate::shape::{Form, Found, RowType, has_ignored_value, values_at};
 
@@ -39,6 +39,7 @@ struct Paths {
 pub(super) async fn check(concord: &Concord, index: &IndexDefinition, row: &RowType) -> Result<Guard, Error> {
     let mut guard = Guard {
         prefix: Bytes::copy_from_slice(index.prefix()),
+        tenant_rows: index.tenant_rows().cloned(),
         type_name: row.name,
         ..Guard::default()
     };
@@ -105,7 +106,7 @@ async fn find_row_with(
     index: &IndexDefinition,
     path: &Path,
 ) -> Result<Option<Key>, Error> {
-    let mut records = pin!(concord.scan().prefix(index.prefix()).records());
+    let mut records = pin!(rows_of(concord, index).records());
     while let Some(record) = records.try_next().await? {
         if document_of(&record).is_some_and(|row| !values_at(&row, path).is_empty()) {
             return Ok(Some(record.key));
@@ -162,6 +163,7 @@ async fn has_entries(concord: &Concord, index: &IndexDefinition) -> bool {
         let is_same = found.definition.extractor_text() == index.extractor_text();
         is_same
             && found.definition.prefix() == index.prefix()
+            && found.definition.tenant_rows() == index.tenant_rows()
             && found.entries > 0
             && index.extractors().count() == 1
     })
@@ -270,9 +272,20 @@ fn warn(index: &IndexDefinition, problem: &str) {
     index_guard::warn(index.name().as_str(), problem);
 }
 
-/// Returns the first and the last rows of the table.
+fn rows_of<'a>(concord: &'a Concord, index: &'a IndexDefinition) -> Scan<'a> {
+    match index.tenant_rows() {
+        Some(rows) => concord.scan().of_tenants(rows),
+        None => concord.scan().prefix(index.prefix()),
+    }
+}
+
+/// Returns the first and the last rows of the table. A table of all tenants can only be read from its start.
 async fn stored_rows(concord: &Concord, index: &IndexDefinition) -> Result<Vec<Document>, Error> {
-    let scan = concord.scan().prefix(index.prefix()).limit(ROWS_READ);
+    let scan = rows_of(concord, index).limit(ROWS_READ);
+    if index.tenant_rows().is_some() {
+        let first = scan.limit(2 * ROWS_READ).await?;
+        return Ok(first.records.iter().filter_map(document_of).collect());
+    }
     let (first, last) = (scan.clone().await?, scan.descending().await?);
     let records = first.records.iter().chain(&last.records);
     Ok(records.filter_map(document_of).collect())

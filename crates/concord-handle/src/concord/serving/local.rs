@@ -18,6 +18,7 @@ mod queues;
 mod restored;
 pub(super) mod scan;
 pub(in crate::concord) mod serve;
+mod tenant_rows;
 pub(in crate::concord) mod tenants;
 mod undo;
 pub(in crate::concord) mod users;

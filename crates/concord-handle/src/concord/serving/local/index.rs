@@ -41,6 +41,20 @@ impl Local {
         )
     }
 
+    /// Like [`Local::indexes`], for clients that cannot decode the definition of an index of all tenants.
+    pub(in crate::concord) fn indexes_by_prefix(
+        &self,
+        plan: ReadPlan,
+        name: Option<IndexName>,
+    ) -> Reading<'_, Vec<IndexStatus>> {
+        self.indexes(plan, name).and_then(|mut found| {
+            for status in found.iter_mut().flat_map(|found| &mut found.data) {
+                status.definition = status.definition.with_pattern_as_prefix().into();
+            }
+            Operation::ready(found)
+        })
+    }
+
     pub(in crate::concord) fn lookup(
         &self,
         plan: ReadPlan,
@@ -207,6 +221,14 @@ impl Asked {
         request: &IndexRequest,
         has_rows: bool,
     ) -> Result<Option<Arc<IndexDefinition>>, Error> {
+        // An index of only some of these rows would omit the others in silence. No key decides this, so any caller learns it.
+        if let LookupKeys::Tenants(rows) = &request.keys
+            && !rules(seen, &request.name, &request.keys.range())?
+                .definition()
+                .contains_all(rows)
+        {
+            return Err(not_covering(&request.name));
+        }
         if request.keys == LookupKeys::All || has_rows && self.times == 0 {
             return Ok(None);
         }
@@ -215,12 +237,6 @@ impl Asked {
             return Ok(None);
         }
         let rules = rules(seen, &request.name, &keys)?;
-        if let (LookupKeys::Tenants(own), Some(indexed)) = (&request.keys, rules.definition().tenant_rows())
-            && !own.prefix().starts_with(indexed.prefix())
-            && !indexed.prefix().starts_with(own.prefix())
-        {
-            return Err(not_covering(&request.name));
-        }
         Ok((self.times != 0).then(|| Arc::new(rules.definition().clone())))
     }
 }

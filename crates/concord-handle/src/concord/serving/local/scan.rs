@@ -19,9 +19,9 @@ use crate::error::Error;
 use crate::limits;
 
 /// After this many bytes, a conversion of records lets other tasks run. That is about a millisecond of work.
-const BYTES_IN_A_TURN: usize = 256 << 10;
+pub(super) const BYTES_IN_A_TURN: usize = 256 << 10;
 /// What a record counts besides its value.
-const RECORD_BYTES: usize = 128;
+pub(super) const RECORD_BYTES: usize = 128;
 
 impl Local {
     pub(in crate::concord) async fn scan(

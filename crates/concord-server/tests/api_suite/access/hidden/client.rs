@@ -239,6 +239,15 @@ impl Client {
             "get_many" => shown(&db.get_many([key]).revision(revision).await),
             "history" => shown(&db.history(key).await),
             "scan" => shown(&db.scan().prefix(prefix).revision(revision).limit(2).await),
+            "scan_tenant_rows" => {
+                // The first table has the visible rows `a:2` and `u:2:p`. Both have hidden ones, such as `u:2:qh01` and `b:h01`.
+                let mut pages = Vec::new();
+                for prefix in ["2", "h"] {
+                    let rows = db.tenant_table::<serde_json::Value>(prefix).unwrap();
+                    pages.push(rows.list().with_revision().await);
+                }
+                shown(&pages.into_iter().collect::<Result<Vec<_>, _>>())
+            }
             "query" => shown(&db.query().filter(&format!("value.n == {}", probe.n)).await),
             "lookup" => shown(&db.lookup("n").from(i64::from(probe.n)).limit(2).await),
             "lookup_rows" => {
