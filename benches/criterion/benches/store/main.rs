@@ -4,6 +4,7 @@
 
 mod nodes;
 mod operations;
+mod tenants;
 
 use std::time::{Duration, Instant};
 
@@ -118,6 +119,6 @@ criterion_group! {
         .sample_size(20)
         .warm_up_time(Duration::from_secs(1))
         .measurement_time(Duration::from_secs(3));
-    targets = one_node, three_nodes
+    targets = one_node, three_nodes, tenants::tenants
 }
 criterion_main!(benches);
