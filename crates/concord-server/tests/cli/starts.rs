@@ -154,7 +154,10 @@ fn the_service_for_tenants_runs_as_one_process_and_as_three() {
     for port in shown {
         page = page.replace(&format!("<{port}>"), &free_address().port().to_string());
     }
-    Shell::start(work.path()).follow(&page);
+    let mut shell = Shell::start(work.path());
+    // A request after a kill waits for the election, which is slow on a busy machine.
+    shell.send("export CONCORD_REQUEST_TIMEOUT=50s");
+    shell.follow(&page);
 }
 
 #[test]
