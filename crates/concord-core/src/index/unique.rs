@@ -27,7 +27,7 @@ pub enum UniqueAmong {
 }
 
 impl Index {
-    /// Returns the beginning of the keys whose records must not share a value with that of `key`; `None` if there are none.
+    /// I20: returns the beginning of the keys whose records must not share a value with that of `key`; `None` if there are none.
     pub(crate) fn rivals<'k>(&self, key: &'k [u8], machine: MachineVersion) -> Option<&'k [u8]> {
         if !self.definition.unique {
             return None;
