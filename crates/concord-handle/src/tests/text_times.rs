@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::link::{PATIENCE, open, remote, remote_with, remote_without};
 use super::shared_indexes::put_all;
+use crate::access::{Permission, Permissions};
 use crate::error::Error;
 use crate::table::Time;
 use crate::{Concord, Config};
@@ -128,6 +129,34 @@ async fn words_and_the_texts_of_other_tables_are_no_times() {
     let write = db.delete("t:a").if_true(DUE).bind("now", NOW);
     assert_eq!(write.await.unwrap_err().code(), "condition_failed");
     assert_refused(db.lookup("due").before(NOW).await.err());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_hidden_text_time_changes_no_answer() {
+    let db = Concord::open(Config::temporary().with_auth().request_timeout(PATIENCE))
+        .await
+        .unwrap();
+    db.ensure_index("due", "$.due").await.unwrap();
+    put(&db, "t:shown:a", json!(9)).await;
+    put(&db, "t:hidden", json!(TEXT)).await;
+    let read = Permissions::of(&[Permission::Read]);
+    db.create_role_at("shown", read, &["t:shown:*"]).await.unwrap();
+    let token = db.create_token().role("shown").await.unwrap();
+    let limited = db.as_principal(token.secret.expose());
+    let table = limited.table::<Row<Due>>("t:");
+    let query = |filter| limited.query().filter(filter).bind("now", NOW);
+    assert!(table.lookup("due").before(NOW).await.unwrap().is_empty());
+    for filter in [DUE, "value.copy < now"] {
+        assert!(query(filter).await.unwrap().records.is_empty());
+    }
+    put(&db, "t:shown:b", json!(TEXT)).await;
+    for error in [
+        table.lookup("due").before(NOW).await.err(),
+        query(DUE).await.err(),
+    ] {
+        assert!(assert_refused(error).contains("t:shown:b"));
+    }
     db.shutdown().await.unwrap();
 }
 
