@@ -27,6 +27,7 @@
 #![doc = include_str!("../../../docs/guide/watches.md")]
 #![doc = include_str!("../../../docs/operations/tracing.md")]
 #![doc = include_str!("../../../docs/operations/voters.md")]
+#![doc = include_str!("../../../docs/reference/query-language.md")]
 
 #[cfg(test)]
 mod tests {
