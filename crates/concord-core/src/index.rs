@@ -48,8 +48,8 @@ use crate::version::MachineVersion;
 #[doc(hidden)]
 pub use extract::is_cut;
 pub(crate) use extract::{
-    NULL, Strays, VALUES_END, VALUES_START, encode_field, encode_literal, is_value, is_valued, kind_bounds,
-    scope, value_len,
+    NULL, STRING, Strays, VALUES_END, VALUES_START, encode_field, encode_literal, is_value, is_valued,
+    kind_bounds, scope, value_len,
 };
 #[doc(hidden)]
 pub use sorter::Sorter;
@@ -276,6 +276,15 @@ impl IndexDefinition {
         match &self.tenant_rows {
             Some(rows) => rows.contains(key),
             None => key.starts_with(&self.prefix),
+        }
+    }
+
+    /// Returns whether the index is meant for all of these rows.
+    #[must_use]
+    pub fn contains_all(&self, rows: &TenantRows) -> bool {
+        match &self.tenant_rows {
+            Some(own) => rows.prefix().starts_with(own.prefix()),
+            None => self.prefix.is_empty(),
         }
     }
 

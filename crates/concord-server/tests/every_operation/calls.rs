@@ -5,6 +5,7 @@
 
 use concord_kv::interface::room;
 use concord_kv::lease::LeaseId;
+use concord_kv::table::Time;
 use concord_kv::txn::prefix;
 use concord_kv::{Error, Revision};
 
@@ -12,16 +13,19 @@ use super::client::Answer;
 use super::store::Store;
 use crate::operations;
 
-pub(crate) const LARGE: [&str; 21] = [
+pub(crate) const LARGE: [&str; 24] = [
     "get",
     "exists",
     "ttl",
     "get_many",
     "history",
     "scan",
+    "scan_tenant_rows",
     "query",
     "lookup",
     "lookup_rows",
+    "lookup_among",
+    "query_with_times",
     "lease",
     "leases",
     "changes",
@@ -69,12 +73,28 @@ async fn call(store: &Store, name: &str) -> Result<(), Error> {
             .limit(10_000)
             .await
             .map(drop),
+        "scan_tenant_rows" => {
+            let rows = db.tenant_table::<serde::de::IgnoredAny>("0")?;
+            rows.list().limit(10_000).page().await.map(drop)
+        }
         "query" => db.query().prefix("big:").await.map(drop),
         "lookup" => db.lookup("n").from(0).limit(10_000).await.map(drop),
         "lookup_rows" => {
             let rows = db.table::<serde::de::IgnoredAny>("row:");
             let found = db.transaction(async |tx| tx.lookup(&rows, "n").from(0).limit(1_000).await);
             found.await.map(drop)
+        }
+        "lookup_among" => {
+            let rows = db.table::<serde::de::IgnoredAny>("row:");
+            let lookup = rows.lookup("n").from(Time::from_micros(0));
+            lookup.limit(10_000).page().await.map(drop)
+        }
+        "query_with_times" => {
+            let query = db
+                .query()
+                .prefix("big:")
+                .filter("key != \"\" || value.n >= start");
+            query.bind("start", Time::from_micros(0)).await.map(drop)
         }
         "lease" => db.lease_info(LeaseId::new(7)).limit(10_000).await.map(drop),
         "leases" => db.leases().limit(10_000).await.map(drop),
