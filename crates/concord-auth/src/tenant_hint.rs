@@ -7,6 +7,8 @@ use crate::policy::RESERVED_TENANT_IDS;
 
 /// The namespace of the keys of queues. Those of the recipes are [`RESERVED_TENANT_IDS`].
 const QUEUES: &str = "@queue";
+/// The namespace of the states and drain marks of instances.
+const INSTANCE_STATES: &str = "@service";
 
 /// Returns the hint. `None`: the caller is no tenant, or the request would also be denied in its namespace.
 pub(crate) fn hint(denied: &Denied) -> Option<String> {
@@ -62,7 +64,7 @@ fn without_tenant<'a>(text: &'a str, tenant: &str) -> &'a str {
 
 /// Returns the rest of the key of a recipe or queue, from its name on. The key can be that of another tenant.
 fn after_root(key: &str) -> Option<&str> {
-    let is_root = |part| part == QUEUES || RESERVED_TENANT_IDS.contains(&part);
+    let is_root = |part| part == QUEUES || part == INSTANCE_STATES || RESERVED_TENANT_IDS.contains(&part);
     let (first, rest) = key.split_once(':')?;
     if is_root(first) {
         return Some(rest);

@@ -91,5 +91,8 @@ pub mod recipes {
     pub use crate::recipes::queue::{Standing, wait_for_turn};
     #[doc(hidden)]
     pub use crate::recipes::registry::Registrar;
+    #[cfg(feature = "embedded")]
+    #[doc(hidden)]
+    pub use crate::recipes::registry::hosted::{Health, HostedInstance, HostedRegistration};
     pub use crate::recipes::waiter::LockRequest;
 }

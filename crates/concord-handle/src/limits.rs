@@ -21,6 +21,12 @@ pub(crate) const RECIPE_NAME_BYTES_MAX: usize = 512;
 /// The default TTL of a recipe: how long other clients wait after a holder has failed.
 pub(crate) const RECIPE_TTL_DEFAULT: Duration = Duration::from_secs(10);
 
+/// The longest reason of a drain, and the longest cause of an instance's failure.
+pub(crate) const INSTANCE_NOTE_BYTES_MAX: usize = 1_024;
+
+/// How long a drain waits by default. An instance over HTTP with the default TTL renews several times in this period.
+pub(crate) const DRAIN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
+
 /// The pause before a recipe retries a request.
 pub(crate) const RECIPE_RETRY_PAUSE: Duration = Duration::from_millis(50);
 

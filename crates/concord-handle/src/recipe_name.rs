@@ -55,7 +55,7 @@ impl Kind {
             Self::DoubleBarrier => "double-barrier:",
             Self::Sequence => "sequence:",
             Self::RateLimiter => "rate-limiter:",
-            Self::Service => "service:",
+            Self::Service => concord_query::service::LIST_ROOT,
         }
     }
 }

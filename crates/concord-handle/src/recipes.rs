@@ -50,7 +50,9 @@ pub use self::guard::{Fence, FencedPut, Guard};
 pub use self::lock::Lock;
 pub use self::observation::Observation;
 pub use self::rate::{Decision, Rate, RateLimiter};
-pub use self::registry::{Instance, Registration, Registry};
+pub use self::registry::{
+    Drain, DrainMark, Instance, InstanceState, InstanceStatus, Registration, Registry, ServiceSummary,
+};
 pub use self::rwlock::RwLock;
 pub use self::semaphore::Semaphore;
 pub use self::sequence::{Block, Issued, Sequence};

@@ -21,6 +21,7 @@ pub use crate::routes::queues::jobs::{
 pub use crate::routes::queues::schedules::{SchedulesBody, delete_existing_schedule};
 pub use crate::routes::queues::{DeadJobsBody, PausedBody, QueuesBody};
 pub use crate::routes::registry::InstancesBody;
+pub use crate::routes::registry::states::{ServicesBody as SummariesBody, StatesBody};
 pub use crate::routes::tenants::export::ExportFormat;
 pub use crate::routes::tenants::{CreatedTenantBody, TenantBody, UsageAnswer};
 pub use crate::routes::ttl::{HISTORY_PAGE_DEFAULT, HistoryAnswer};

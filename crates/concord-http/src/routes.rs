@@ -142,6 +142,8 @@ fn services() -> OpenApiRouter<Shared> {
         .routes(routes!(registry::observe))
         .routes(routes!(registry::register, registry::deregister))
         .routes(routes!(registry::keep_alive))
+        .routes(routes!(registry::update_instance))
+        .routes(routes!(registry::states::drain, registry::states::undrain))
         .routes(routes!(registry::prometheus::prometheus_targets))
 }
 

@@ -48,6 +48,8 @@ pub mod pattern;
 pub mod query;
 #[doc(hidden)]
 pub mod queue;
+#[doc(hidden)]
+pub mod service;
 pub mod watch;
 pub mod when;
 mod wire;

@@ -68,7 +68,13 @@ impl ClientKey {
         // The write counts against the rate of a tenant, unless it is timely.
         let found = uncounted(async { concord.get(&self.key).await }).await?.data;
         let found = found.filter(|entry| entry.lease() == Some(self.lease));
-        let Some(token) = found.map(|entry| entry.create_revision()) else {
+        self.renew_with(found.map(|entry| entry.create_revision())).await
+    }
+
+    /// Continues [`ClientKey::renew`] after its read. `token` is that of the key, if the lease has it.
+    pub(super) async fn renew_with(&self, token: Option<Revision>) -> Result<Held, Error> {
+        let concord = &self.concord;
+        let Some(token) = token else {
             // Without a write, this read counts instead.
             concord.exists(&self.key).eventual().await?;
             return Err(self.refuse_renewal());
@@ -129,7 +135,7 @@ impl ClientKey {
         Ok(Some(token))
     }
 
-    async fn refuse_release(&self) -> Error {
+    pub(super) async fn refuse_release(&self) -> Error {
         // Without a write, this read counts against the rate of a tenant.
         if let Err(error) = self.concord.exists(&self.key).eventual().await {
             return error;
@@ -142,7 +148,7 @@ impl ClientKey {
         Error::invalid_request(message).with("parameter", "token".to_owned())
     }
 
-    fn not_held(&self) -> Error {
+    pub(super) fn not_held(&self) -> Error {
         let message = format!(
             "lease {} has no key for `{}`: that has expired, was removed or replaced, or has never existed",
             self.lease, self.name
@@ -203,7 +209,7 @@ fn unreserved(line: Result<WaitQueue, Error>) -> Result<WaitQueue, Error> {
     line
 }
 
-async fn send(
+pub(super) async fn send(
     concord: &Concord,
     txn: Transaction,
     idempotency_key: Option<&[u8]>,

@@ -2,11 +2,15 @@
 
 #[cfg(feature = "embedded")]
 mod clients;
+mod drain;
 mod end;
+#[cfg(feature = "embedded")]
+pub(crate) mod hosted;
 mod registrar;
+mod registration;
+mod state;
+mod status;
 
-use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use concord_auth::{Permission, Permissions};
@@ -14,23 +18,23 @@ use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
 use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::value::Value;
+pub use concord_query::service::InstanceState;
 use futures::pin_mut;
 use futures::stream::TryStreamExt as _;
-use parking_lot::Mutex;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
+pub use self::drain::Drain;
 pub use self::registrar::Registrar;
-use self::registrar::{Listing, abandon};
+pub use self::registration::Registration;
+pub use self::state::DrainMark;
+pub use self::status::{InstanceStatus, ServiceSummary};
 use super::Observation;
-use super::guard::Fence;
 use super::name::{Home, Kind, Place, check_name};
 use super::observer::{self, Holders};
 use super::wait_queue::{Holder, seen_keys};
 use crate::concord::new_lease::NewLease;
 use crate::concord::{Concord, IntoValue, Leased, read_options, takes_plan};
 use crate::error::{Error, ErrorKind};
-use crate::limits::{RECIPE_LOOK_PAUSE, RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
+use crate::limits::RECIPE_TTL_DEFAULT;
 use crate::txn::{Transacted, Transaction, key};
 
 /// # Service discovery
@@ -120,6 +124,10 @@ impl Registry {
     /// This replaces an existing registration of the same instance, which usually means that its process was
     /// restarted. The earlier registration [ends](Registration::ended).
     ///
+    /// If the instance has a [drain mark](Registry::drain), it is registered but not listed, and replaces nothing until the
+    /// mark is gone. To be drained or shown as failing, it needs `read`, `write` and `delete` at `service:NAME#*` and at
+    /// `@service:NAME#*`. Without them, it keeps no state key and ignores marks.
+    ///
     /// # Errors
     ///
     /// `invalid_request` for an invalid name, `invalid_ttl`, `invalid_value`, `value_too_large`; otherwise those of
@@ -135,7 +143,26 @@ impl Registry {
         Ok(Registration::hold(registrar))
     }
 
-    /// Returns the registered instances of a service, in the order of their names.
+    /// Registers an instance that cannot serve yet, for example because it is still starting. Operators see it with this
+    /// cause. It is listed, and replaces an earlier process of its name, at [`Registration::set_serving`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Registry::register`].
+    pub async fn register_failing(
+        &self,
+        service: impl Into<String>,
+        instance: impl Into<String>,
+        value: impl IntoValue,
+        cause: &str,
+    ) -> Result<Registration, Error> {
+        let mut registrar = self.registrar(service.into(), instance.into(), value)?;
+        registrar.set_failure(Some(cause));
+        registrar.advance().await?;
+        Ok(Registration::hold(registrar))
+    }
+
+    /// Returns the instances of a service that serve, in the order of their names. [`Registry::states`] also has the others.
     ///
     /// # Errors
     ///
@@ -211,16 +238,23 @@ impl Registry {
         prefix: &str,
         of_all: bool,
     ) -> Result<Vec<(String, usize)>, Error> {
-        let mut services = self.count_instances(prefix).await?;
-        if prefix.contains('#') {
-            return Ok(services);
-        }
-        for tenant in self.concord.tenants_with_services(self.plan, of_all).await? {
-            if tenant.starts_with(prefix) {
-                services.extend(self.count_instances(&format!("{tenant}#")).await?);
-            }
+        let mut services = Vec::new();
+        for prefix in self.prefixes(prefix, of_all).await? {
+            services.extend(self.count_instances(&prefix).await?);
         }
         Ok(services)
+    }
+
+    /// Returns the prefix of a listing, and after it those of the tenants whose ids begin with it.
+    async fn prefixes(&self, prefix: &str, of_all: bool) -> Result<Vec<String>, Error> {
+        let mut prefixes = vec![prefix.to_owned()];
+        if prefix.contains('#') {
+            return Ok(prefixes);
+        }
+        let tenants = self.concord.tenants_with_services(self.plan, of_all).await?;
+        let matching = tenants.iter().filter(|tenant| tenant.starts_with(prefix));
+        prefixes.extend(matching.map(|tenant| format!("{tenant}#")));
+        Ok(prefixes)
     }
 
     async fn count_instances(&self, prefix: &str) -> Result<Vec<(String, usize)>, Error> {
@@ -242,7 +276,7 @@ impl Registry {
     }
 
     /// Registers an instance with a lease that the caller renews: an existing one, or a new one. A new lease ends with its
-    /// last key, for example when the instance is replaced.
+    /// last key, for example when the instance is replaced. Such an instance has no state key, so it cannot be drained.
     pub async fn register_by(
         &self,
         service: &str,
@@ -372,210 +406,6 @@ fn token_of(done: &Transacted, lease: LeaseId) -> Option<Revision> {
     let found = done.records(0).first();
     let mine = found.filter(|record| record.lease == Some(lease));
     mine.map(|record| record.create_revision)
-}
-
-/// The state of a registration.
-#[derive(Clone, Debug)]
-enum RegistrationState {
-    /// Its lease is revoked when the registration and its task are dropped.
-    Registered(Listing),
-    /// The registration has expired and has to be renewed.
-    Expired,
-    /// The registration has ended for this reason.
-    Ended(Error),
-}
-
-impl RegistrationState {
-    fn of(registrar: &Registrar) -> Self {
-        registrar.listing.clone().map_or(Self::Expired, Self::Registered)
-    }
-}
-
-/// An instance that this process has registered: see [`Registry::register`].
-///
-/// If you drop this value, the instance is deregistered in the background. [`Registration::deregister`] does it
-/// immediately.
-#[must_use = "dropping the registration deregisters the instance"]
-pub struct Registration {
-    entry: Entry,
-    value: Arc<Mutex<Value>>,
-    state: watch::Receiver<RegistrationState>,
-    keeper: JoinHandle<()>,
-}
-
-impl Registration {
-    fn hold(mut registrar: Registrar) -> Self {
-        let entry = registrar.entry.clone();
-        let value = Arc::clone(&registrar.value);
-        let (sender, state) = watch::channel(RegistrationState::of(&registrar));
-        let keeper = tokio::spawn(async move {
-            let error = keep(&mut registrar, &sender).await;
-            let entry = &registrar.entry;
-            entry.concord.log_end("a registration", &entry.key, &error);
-            sender.send_replace(RegistrationState::Ended(error));
-        });
-        Self {
-            entry,
-            value,
-            state,
-            keeper,
-        }
-    }
-
-    /// Checks that the instance is registered, as far as this process knows.
-    ///
-    /// # Errors
-    ///
-    /// `condition_failed` while it registers again, and after another client has removed or replaced it. Otherwise the
-    /// error that has ended the registration, such as `forbidden` or `shutting_down`.
-    pub fn check(&self) -> Result<(), Error> {
-        self.registered().map(drop)
-    }
-
-    fn registered(&self) -> Result<(LeaseId, Revision), Error> {
-        let has_task = self.state.has_changed().is_ok();
-        match &*self.state.borrow() {
-            RegistrationState::Ended(reason) => Err(reason.clone()),
-            RegistrationState::Registered(Listing { lease, token, .. }) if has_task => {
-                self.entry.concord.check_running().map(|()| (lease.id(), *token))
-            }
-            RegistrationState::Expired if has_task => Err(self.not_registered()),
-            RegistrationState::Registered(_) | RegistrationState::Expired => Err(Error::new(
-                ErrorKind::ShuttingDown,
-                "the runtime of the registration has ended",
-            )),
-        }
-    }
-
-    /// Returns the name of the service.
-    pub fn service(&self) -> &str {
-        &self.entry.service
-    }
-
-    /// Returns the name of the instance.
-    pub fn instance(&self) -> &str {
-        &self.entry.instance
-    }
-
-    /// Returns the condition that this process has the instance registered, for transactions. Returns `None` while it
-    /// is not registered. After a new registration, the condition is a different one.
-    pub fn fence(&self) -> Option<Fence> {
-        let (_, token) = self.registered().ok()?;
-        Some(Fence {
-            key: self.entry.key.clone(),
-            token,
-        })
-    }
-
-    /// Returns the lease that keeps the instance registered, or `None` while it is not registered.
-    pub fn lease(&self) -> Option<LeaseId> {
-        self.registered().ok().map(|(lease, _)| lease)
-    }
-
-    /// Changes the value that others see for the instance.
-    ///
-    /// # Errors
-    ///
-    /// `condition_failed` if the instance is not registered at the moment: another process has registered it, or this
-    /// one will register it again with the previous value; otherwise those of [`Registration::check`] and
-    /// [`Concord::put`].
-    pub async fn update(&self, value: impl IntoValue) -> Result<Revision, Error> {
-        let value = value.into_value()?;
-        let (lease, token) = self.registered()?;
-        let fence = Fence {
-            key: self.entry.key.clone(),
-            token,
-        };
-        let put = key(&self.entry.key).put(value.clone()).lease(lease);
-        let done = self.entry.concord.txn().when(fence).then(put).await?;
-        if !done.succeeded {
-            return Err(self.not_registered());
-        }
-        *self.value.lock() = value;
-        Ok(done.revision)
-    }
-
-    fn not_registered(&self) -> Error {
-        let message = format!("{} is currently not registered by this process", self.instance());
-        Error::new(ErrorKind::ConditionFailed, message)
-    }
-
-    /// Waits until the registration has ended permanently: another client has removed or replaced the instance,
-    /// the token has lost its rights, or the handle was shut down. [`Registration::check`] returns the reason.
-    pub async fn ended(&self) {
-        let mut state = self.state.clone();
-        // An error means that the background task has ended.
-        let _ = state
-            .wait_for(|state| matches!(state, RegistrationState::Ended(_)))
-            .await;
-    }
-
-    /// Deregisters the instance immediately.
-    ///
-    /// # Errors
-    ///
-    /// Those of [`Concord::lease_revoke`]. After an outage, the handle tries again in the background. The registration
-    /// expires after its time to live at the latest. It is no error if the registration has already ended.
-    pub async fn deregister(self) -> Result<(), Error> {
-        self.keeper.abort();
-        let state = self.state.borrow().clone();
-        let RegistrationState::Registered(Listing { lease, .. }) = state else {
-            return Ok(());
-        };
-        match lease.revoke().await {
-            Err(error) if error.kind() == ErrorKind::LeaseNotFound => Ok(()),
-            Err(error) if self.entry.concord.is_passing(&error) => {
-                abandon(&self.entry.concord, lease.id());
-                Err(error)
-            }
-            done => done,
-        }
-    }
-}
-
-impl Drop for Registration {
-    fn drop(&mut self) {
-        self.keeper.abort();
-    }
-}
-
-impl fmt::Debug for Registration {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Registration")
-            .field("key", &self.entry.key)
-            .field("state", &*self.state.borrow())
-            .finish_non_exhaustive()
-    }
-}
-
-/// Keeps an instance registered, even if its lease expires. Returns why that has ended.
-async fn keep(registrar: &mut Registrar, state: &watch::Sender<RegistrationState>) -> Error {
-    loop {
-        let Err(error) = registrar.advance().await else {
-            state.send_replace(RegistrationState::of(registrar));
-            continue;
-        };
-        let pause = if registrar.is_transient(&error) {
-            RECIPE_RETRY_PAUSE
-        } else if can_pass(&error) {
-            RECIPE_LOOK_PAUSE
-        } else {
-            return error;
-        };
-        registrar.entry.concord.log_retry("a registration", &error);
-        tokio::time::sleep(pause).await;
-    }
-}
-
-/// Returns whether a refusal depends on the state of the store, and neither on the request nor on its token.
-fn can_pass(error: &Error) -> bool {
-    matches!(
-        error.kind(),
-        ErrorKind::QuotaExceeded
-            | ErrorKind::UniqueViolation
-            | ErrorKind::AuditFailed
-            | ErrorKind::LeaseNotFound
-    )
 }
 
 #[cfg(test)]

@@ -240,10 +240,14 @@ pub(crate) struct ReleasedBody {
     revision: u64,
 }
 
-/// Deletes the key of a holder, a waiting client or an instance.
+/// Deletes the key of a holder or a waiting client.
 pub(crate) async fn release(key: ClientKey, token: Option<u64>, idempotency: IdempotencyHeader) -> ApiResult {
     let token = token.map(Revision::new);
-    let revision = key.release(token, idempotency.bytes()).await?;
+    released(key.release(token, idempotency.bytes()).await?)
+}
+
+/// Returns the answer to a release at this revision.
+pub(crate) fn released(revision: Revision) -> ApiResult {
     let answer = ReleasedBody {
         revision: revision.get(),
     };
@@ -398,7 +402,7 @@ pub(crate) fn lease_id(id: u64) -> Result<LeaseId, Error> {
     Ok(LeaseId::new(id))
 }
 
-fn wait_of(text: &str) -> ApiResult<Duration> {
+pub(crate) fn wait_of(text: &str) -> ApiResult<Duration> {
     let parsed = duration::parse(text).filter(|wait| *wait <= REQUEST_TIMEOUT_MAX);
     parsed.ok_or_else(|| {
         let message = format!("field `wait` must be a duration up to 10m such as \"30s\", not {text:.40}");

@@ -1,13 +1,16 @@
 //! Requests for the service registry.
 
 pub(crate) mod prometheus;
+pub(crate) mod states;
 
-use concord_remote::api::{DurationBody, Format, ValueBody};
+use concord_core::ids::Revision;
+use concord_remote::api::{DurationBody, Format, ValueBody, present};
 use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
+use self::states::{AnyInstancesBody, ServicesBody, StatesBody};
 use crate::extract::app::{App, ReadParams};
 use crate::extract::body::{self, Json};
 use crate::extract::condition::NoConditions;
@@ -19,8 +22,9 @@ use crate::respond::sse;
 use crate::respond::value::value_of;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::hold::{self, LeaseOfBody, LeaseOfParams, PathInstance, PathName};
-use concord_kv::interface::recipes::Held;
-use concord_kv::recipes::Instance;
+use concord_kv::interface::counted_once;
+use concord_kv::interface::recipes::{Health, HostedInstance, HostedRegistration};
+use concord_kv::recipes::{Instance, InstanceState, Registry};
 
 /// An instance to register.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -41,6 +45,40 @@ pub(crate) struct RegisterBody {
     /// lease, only its value changes.
     #[serde(default)]
     lease: Option<u64>,
+    /// Gives the instance a state key, so that it can be drained and shown as failing. That needs `read`, `write` and
+    /// `delete` at `service:NAME#*` and at `@service:NAME#*`. It is listed only while it serves and has no drain mark.
+    #[serde(default)]
+    state: Option<HealthBody>,
+    /// Why the instance fails. It is cut to 1,024 bytes.
+    #[serde(default)]
+    cause: Option<String>,
+    /// With `state`: `false` never replaces another process of this name, as is right after an expiry. The refusal is
+    /// `condition_failed`, with the other `lease` in its details.
+    #[serde(default)]
+    replace: Option<bool>,
+}
+
+/// Whether an instance can serve.
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HealthBody {
+    Serving,
+    Failing,
+}
+
+fn health_of(state: Option<HealthBody>, cause: Option<String>) -> ApiResult<Option<Health>> {
+    match state {
+        Some(HealthBody::Failing) => Ok(Some(Health::Failing(cause.unwrap_or_default()))),
+        Some(HealthBody::Serving) | None if cause.is_some() => {
+            Err(refuse_field("cause", "needs the state `failing`"))
+        }
+        Some(HealthBody::Serving) => Ok(Some(Health::Serving)),
+        None => Ok(None),
+    }
+}
+
+fn refuse_field(name: &str, reason: &str) -> ApiError {
+    ApiError::invalid_request(format!("field `{name}` {reason}")).with("field", name.to_owned())
 }
 
 /// An instance of a service.
@@ -78,7 +116,8 @@ pub(crate) struct RegisteredBody {
     service: String,
     /// The instance.
     instance: String,
-    /// The fencing token, greater than that of every earlier instance of this name.
+    /// The fencing token, greater than that of every earlier instance of this name. It grows each time that the instance is
+    /// listed again. While the instance is not listed, this token only deregisters it.
     token: u64,
     /// The lease of the instance. Renew it to keep the registration, and name it to deregister.
     lease: u64,
@@ -86,11 +125,15 @@ pub(crate) struct RegisteredBody {
     ttl_ms: u64,
     /// When the lease expires if it is not renewed, in milliseconds since 1970 by the cluster's clock.
     expires_at: u64,
+    /// `serving`, `failing` or `drained`, if the instance has a state key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<&'static str>,
 }
 
 /// Registers an instance.
 ///
-/// It replaces an instance of the same name in one revision, for example after a restart of its process.
+/// It replaces an instance of the same name in one revision, for example after a restart of its process. With `state`, it does
+/// so only when it is listed.
 #[utoipa::path(
     put, path = "/api/v1/services/{service}/instances/{instance}", tag = "services",
     params(
@@ -121,13 +164,26 @@ pub(crate) async fn register(
         (Some(ttl), None) => registry = registry.ttl(body::ttl(&ttl)?),
         (None, _) => {}
     }
-    let held = registry
-        .register_for_client(&service, &instance, value, lease)
-        .await?;
-    registered(&app, service, instance, &held)
+    let instance_of_client = match health_of(body.state, body.cause)? {
+        Some(health) => {
+            let request = HostedRegistration {
+                value,
+                lease,
+                health,
+                replaces: body.replace != Some(false),
+            };
+            Box::pin(registry.register_with_state(&service, &instance, request)).await?
+        }
+        None if body.replace.is_some() => return Err(refuse_field("replace", "needs the field `state`")),
+        None => registry
+            .register_for_client(&service, &instance, value, lease)
+            .await?
+            .into(),
+    };
+    registered(&app, service, instance, &instance_of_client)
 }
 
-fn registered(app: &App, service: String, instance: String, held: &Held) -> ApiResult {
+fn registered(app: &App, service: String, instance: String, held: &HostedInstance) -> ApiResult {
     let answer = RegisteredBody {
         service,
         instance,
@@ -135,11 +191,14 @@ fn registered(app: &App, service: String, instance: String, held: &Held) -> ApiR
         lease: held.lease.id.get(),
         ttl_ms: u64::try_from(held.lease.ttl.as_millis()).unwrap_or(u64::MAX),
         expires_at: held.lease.expires_at.get(),
+        state: held.state.map(InstanceState::name),
     };
     ok(answer, app.concord.revision().max(held.token))
 }
 
 /// Renews the lease of an instance. Use it as the heartbeat.
+///
+/// If the instance has a state key, the node also applies its drain mark: it unlists the instance, or lists it again.
 #[utoipa::path(
     post, path = "/api/v1/services/{service}/instances/{instance}/keep_alive", tag = "services",
     params(
@@ -159,11 +218,71 @@ pub(crate) async fn keep_alive(
     Json(body): Json<LeaseOfBody>,
 ) -> ApiResult {
     let lease = hold::lease_id(body.lease)?;
-    let key = app.concord.registry().client_key(&service, &instance, lease)?;
-    registered(&app, service, instance, &key.renew().await?)
+    let registry = app.concord.registry();
+    let renewed = registry.renew_for_client(&service, &instance, lease).await?;
+    registered(&app, service, instance, &renewed)
+}
+
+/// A change of an instance with a state key.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UpdateInstanceBody {
+    /// The lease of the instance.
+    lease: u64,
+    /// Whether the instance can serve now. By default, that does not change.
+    #[serde(default)]
+    state: Option<HealthBody>,
+    /// Why the instance fails. It is cut to 1,024 bytes. If the instance fails already, its first cause stays.
+    #[serde(default)]
+    cause: Option<String>,
+    /// The new value. A string is text, any other JSON value is a document. By default, the value does not change.
+    #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<Value>)]
+    value: Option<Box<RawValue>>,
+    /// The format of the value, if it differs from the rule for `value`.
+    #[serde(default)]
+    format: Option<Format>,
+}
+
+/// Changes the state or the value of an instance with a state key, and renews it.
+///
+/// Only a change writes. It never restores an instance that has expired, or was removed or replaced.
+#[utoipa::path(
+    post, path = "/api/v1/services/{service}/instances/{instance}/update", tag = "services",
+    params(
+        ("service" = String, Path, description = "The service, percent-encoded"),
+        ("instance" = String, Path, description = "The instance, percent-encoded")),
+    request_body = UpdateInstanceBody,
+    responses(
+        (status = 200, description = "The instance has this state and value",
+            body = crate::respond::answer::Ok<RegisteredBody>),
+        WriteRefusals))]
+pub(crate) async fn update_instance(
+    app: App,
+    PathName(service): PathName,
+    PathInstance(instance): PathInstance,
+    _: NoQuery,
+    _: NoConditions,
+    _: IdempotencyHeader,
+    Json(body): Json<UpdateInstanceBody>,
+) -> ApiResult {
+    let lease = hold::lease_id(body.lease)?;
+    let health = health_of(body.state, body.cause)?;
+    let value = match &body.value {
+        Some(value) => Some(value_of(value, body.format)?),
+        None if body.format.is_some() => return Err(refuse_field("format", "needs the field `value`")),
+        None => None,
+    };
+    let registry = app.concord.registry();
+    let updated = registry
+        .update_for_client(&service, &instance, lease, health, value)
+        .await?;
+    registered(&app, service, instance, &updated)
 }
 
 /// Deregisters an instance. A lease that the registration has created ends with its last key.
+///
+/// For an instance with a state key, `token` is required. Any token of this registration will do.
 #[utoipa::path(
     delete, path = "/api/v1/services/{service}/instances/{instance}", tag = "services",
     params(
@@ -183,8 +302,10 @@ pub(crate) async fn deregister(
     idempotency: IdempotencyHeader,
 ) -> ApiResult {
     let lease = hold::lease_id(params.lease)?;
-    let key = app.concord.registry().client_key(&service, &instance, lease)?;
-    hold::release(key, params.token, idempotency).await
+    let token = params.token.map(Revision::new);
+    let registry = app.concord.registry();
+    let released = registry.deregister_for_client(&service, &instance, lease, token, idempotency.bytes());
+    hold::released(released.await?)
 }
 
 /// The instances of a service.
@@ -203,25 +324,47 @@ impl<'a> InstancesBody<'a> {
     }
 }
 
-/// Lists the registered instances of a service.
+/// What a list of instances shows.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct InstancesParams {
+    /// Also list the failing and drained instances, and give each its state. This needs `read` at `@service:NAME#*`.
+    states: bool,
+}
+
+/// Lists the instances of a service that serve, or with `states` all of them.
 #[utoipa::path(
     get, path = "/api/v1/services/{service}", tag = "services",
-    params(("service" = String, Path, description = "The service, percent-encoded"), ReadParams),
+    params(("service" = String, Path, description = "The service, percent-encoded"), InstancesParams, ReadParams),
     responses(
         (status = 200, description = "The instances. The list is empty if there are none",
-            body = crate::respond::answer::Ok<InstancesBody>),
+            body = crate::respond::answer::Ok<AnyInstancesBody>),
         ReadRefusals))]
 pub(crate) async fn instances(
     app: App,
     PathName(service): PathName,
-    Query(Nothing {}, common, _): Query<Nothing, ReadParams>,
+    Query(params, common, _): Query<InstancesParams, ReadParams>,
 ) -> ApiResult {
     let registry = app.concord.registry().plan(app.plan(&common)?);
+    if params.states {
+        // Boxed, so that the future of a lookup stays small.
+        return Box::pin(all_instances(&registry, service)).await;
+    }
     let (instances, revision) = registry.instances_with_revision(service).await?;
     let sizes = instances
         .iter()
         .map(|one| one.instance.len() + one.value.bytes().len());
     ok_list(InstancesBody::new(&instances), revision, sizes)
+}
+
+async fn all_instances(registry: &Registry, service: String) -> ApiResult {
+    let (instances, revision) = counted_once(registry.states_with_revision(service)).await?;
+    let sizes = instances.iter().map(|one| {
+        let value_bytes = one.value.as_ref().map_or(0, |value| value.bytes().len());
+        one.instance.len() + value_bytes
+    });
+    ok_list(StatesBody::new(&instances), revision, sizes)
 }
 
 /// Streams the instances of a service.
@@ -254,22 +397,6 @@ pub(crate) async fn observe(
     ))
 }
 
-/// A service and the number of its instances.
-#[derive(Debug, Serialize, ToSchema)]
-struct ServiceBody {
-    /// The name of the service.
-    service: String,
-    /// The number of instances.
-    instances: usize,
-}
-
-/// The services.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ServicesBody {
-    /// In the order of their names, and those of tenants last.
-    services: Vec<ServiceBody>,
-}
-
 /// The filter for services.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields, default)]
@@ -279,6 +406,8 @@ pub(crate) struct ServicesParams {
     prefix: String,
     /// Also list the services of all tenants that the caller may read.
     all: bool,
+    /// Also count the instances of each state, and list the services of which no instance serves.
+    states: bool,
 }
 
 /// Lists the services that have instances. The token of a tenant also gets the services of that tenant.
@@ -294,10 +423,10 @@ pub(crate) async fn services(
 ) -> ApiResult {
     let before = app.concord.revision();
     let registry = app.concord.registry().plan(app.plan(&common)?);
+    if params.states {
+        let found = registry.summaries_of_tenants(&params.prefix, params.all);
+        return ok(ServicesBody::new(&counted_once(Box::pin(found)).await?), before);
+    }
     let found = registry.services_of_tenants(&params.prefix, params.all).await?;
-    let services = found
-        .into_iter()
-        .map(|(service, instances)| ServiceBody { service, instances })
-        .collect();
-    ok(ServicesBody { services }, before)
+    ok(ServicesBody::without_states(found), before)
 }

@@ -92,6 +92,7 @@ fn may_stay_open(method: &Method, path: &str) -> bool {
     match segments(path).as_slice() {
         ["watch"] | ["elections" | "services", _, "observe"] | ["subscriptions", _, "events"] => true,
         ["queues", _, "workers", _] => path.ends_with("/claim"),
+        ["services", _, "instances", _] => method == Method::PUT && path.ends_with("/drain"),
         ["locks" | "elections", _] => method == Method::POST,
         _ => false,
     }

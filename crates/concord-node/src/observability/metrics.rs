@@ -4,11 +4,13 @@
 mod queues;
 mod removals;
 mod requests;
+mod services;
 mod tenants;
 
 pub use self::queues::{QueueFigures, Queues, tenants_with_queues};
 pub(crate) use self::removals::Removals;
 pub use self::requests::{Operation, Requests, place as counting_place};
+pub(crate) use self::services::Services;
 pub use self::tenants::stored::Largest;
 pub use self::tenants::{OTHERS, TenantRequests};
 pub use crate::os::process::Process;

@@ -10,7 +10,7 @@
 //! - One table of families is the source of the served metrics, `docs/reference/metrics.md`, the dashboard and the alerts.
 //! - Nothing is global: two nodes in one process have separate metrics.
 //! - Labels have few values, which are known in advance. The exceptions are the ids of members and of a limited
-//!   number of tenants and queues.
+//!   number of tenants, queues and services.
 
 mod families;
 mod http;

@@ -1,7 +1,7 @@
 //! Lets many holders and waiting clients of a remote handle share one watch, and so one connection.
 //!
 //! The first ones watch their own keys, so that the end of a lock wakes no other process. All further ones share a
-//! watch of the deletions under a prefix such as `lock:`.
+//! watch of the deletions under a prefix such as `lock:`, or of all changes under the prefix of drain marks.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -40,6 +40,9 @@ type End = (Revision, Option<ChangeKind>);
 /// The last end of each key that has a subscriber.
 type Keys = Mutex<BTreeMap<Key, watch::Sender<End>>>;
 
+const ENDS: &[ChangeKind] = &[ChangeKind::Delete, ChangeKind::Expire];
+const CHANGES: &[ChangeKind] = &[ChangeKind::Put, ChangeKind::Delete, ChangeKind::Expire];
+
 /// Whether the watch is open, or why it has failed.
 type State = Result<bool, Error>;
 
@@ -48,6 +51,7 @@ struct SharedWatch {
     concord: Concord,
     runtime: Id,
     prefix: Vec<u8>,
+    kinds: &'static [ChangeKind],
     keys: Arc<Keys>,
     state: watch::Receiver<State>,
 }
@@ -88,7 +92,34 @@ impl Concord {
         since: Revision,
         is_same: impl Fn(&Entry) -> bool,
     ) -> Result<End, Error> {
-        let shared = self.shared_watch(prefix);
+        let is_unchanged = |found: Option<&Entry>| {
+            found.is_some_and(|entry| entry.create_revision() <= since && is_same(entry))
+        };
+        self.shared_event_of(self.shared_watch(prefix, ENDS), key, since, is_unchanged)
+            .await
+    }
+
+    /// Waits on the shared watch of `prefix` for any change of a key after the revision `since`, at which it `existed` or not.
+    pub(crate) async fn shared_change_of(
+        &self,
+        prefix: &[u8],
+        key: &Key,
+        since: Revision,
+        existed: bool,
+    ) -> Result<(), Error> {
+        let is_unchanged =
+            |found: Option<&Entry>| found.map_or(!existed, |entry| entry.mod_revision() <= since);
+        let event = self.shared_event_of(self.shared_watch(prefix, CHANGES), key, since, is_unchanged);
+        event.await.map(drop)
+    }
+
+    async fn shared_event_of(
+        &self,
+        shared: Arc<SharedWatch>,
+        key: &Key,
+        since: Revision,
+        is_unchanged: impl Fn(Option<&Entry>) -> bool,
+    ) -> Result<End, Error> {
         let mut state = shared.state.clone();
         let end = shared.keys.lock().entry(key.clone()).or_default().subscribe();
         let mut subscriber = Subscriber { shared, key, end };
@@ -98,10 +129,7 @@ impl Concord {
                 // which the watch would only omit the key.
                 if state.borrow_and_update().clone()? {
                     let found = self.get(key).await?;
-                    if !found
-                        .as_ref()
-                        .is_some_and(|entry| entry.create_revision() <= since && is_same(entry))
-                    {
+                    if !is_unchanged(found.data.as_ref()) {
                         return Ok((found.revision, None));
                     }
                 }
@@ -118,7 +146,7 @@ impl Concord {
         }
     }
 
-    fn shared_watch(&self, prefix: &[u8]) -> Arc<SharedWatch> {
+    fn shared_watch(&self, prefix: &[u8], kinds: &'static [ChangeKind]) -> Arc<SharedWatch> {
         let (runtime, mut all) = (Handle::current().id(), self.background().watches.shared.lock());
         let fits = |shared: &Arc<SharedWatch>| {
             let is_same_caller = by_backend! { self,
@@ -128,6 +156,7 @@ impl Concord {
             is_same_caller
                 && shared.runtime == runtime
                 && shared.prefix == prefix
+                && shared.kinds == kinds
                 && shared.state.borrow().is_ok()
         };
         if let Some(shared) = all.iter().filter_map(Weak::upgrade).find(fits) {
@@ -138,6 +167,7 @@ impl Concord {
             concord: self.clone(),
             runtime,
             prefix: prefix.to_vec(),
+            kinds,
             keys: Arc::default(),
             state,
         });
@@ -147,7 +177,7 @@ impl Concord {
                 biased;
                 // Without subscribers, no event is of interest.
                 () = sender.closed() => {}
-                Err(error) = follow(&concord, &prefix, &keys, &sender) => drop(sender.send_replace(Err(error))),
+                Err(error) = follow(&concord, &prefix, kinds, &keys, &sender) => drop(sender.send_replace(Err(error))),
             }
         });
         all.retain(|shared| shared.strong_count() > 0);
@@ -159,11 +189,12 @@ impl Concord {
 async fn follow(
     concord: &Concord,
     prefix: &[u8],
+    kinds: &[ChangeKind],
     keys: &Keys,
     state: &watch::Sender<State>,
 ) -> Result<Infallible, Error> {
     let watch = concord.watch().prefix(prefix);
-    let mut watcher = watch.kinds(&[ChangeKind::Delete, ChangeKind::Expire]).await?;
+    let mut watcher = watch.kinds(kinds).await?;
     drop(state.send_replace(Ok(true)));
     loop {
         for event in watcher.next().await.ok_or_else(stopped)??.events {

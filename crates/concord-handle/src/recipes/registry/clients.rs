@@ -65,7 +65,12 @@ impl Registry {
     }
 
     /// Returns the key of an instance that a client has registered with this lease.
-    pub fn client_key(&self, service: &str, instance: &str, lease: LeaseId) -> Result<ClientKey, Error> {
+    pub(super) fn client_key(
+        &self,
+        service: &str,
+        instance: &str,
+        lease: LeaseId,
+    ) -> Result<ClientKey, Error> {
         Ok(ClientKey {
             concord: self.concord.clone(),
             name: instance.to_owned(),

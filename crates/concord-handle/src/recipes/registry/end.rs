@@ -1,16 +1,18 @@
-//! Finds out when and why the key of a listed instance has ended.
+//! Finds out when and why the key of a listed instance has ended, and when its drain mark has changed.
 //!
 //! The history tells an expiry from a removal. Without history, the store decides: a key whose lease is alive did not expire.
 
 use concord_core::ids::Revision;
 use concord_core::view::ChangeKind;
+use concord_query::service;
 
 use super::Entry;
-use super::registrar::Listing;
+use super::registrar::{Listing, SeenMark};
 use crate::concord::background::is_history_lost;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RECIPE_LOOK_PAUSE, WATCH_PROGRESS_MIN};
 use crate::recipes::name::root_of;
+use crate::recipes::waiter::OwnLease;
 use crate::watch::WatchEvent;
 
 /// Why a listing has ended.
@@ -76,9 +78,7 @@ impl Entry {
 
     /// Waits until a renewal has not found the lease. Returns a revision at which the key no longer has that lease.
     async fn absence_after_lease(&self, listing: &Listing) -> Result<Revision, Error> {
-        let has_ended =
-            |error: Error| matches!(error.kind(), ErrorKind::LeaseNotFound | ErrorKind::ShuttingDown);
-        while !listing.lease.held().renewed().await.is_err_and(has_ended) {}
+        until_lease_ends(&listing.lease).await;
         let found = self.concord.get(&self.key).await?;
         // The lease is only hidden from a new token, and the watch will report its expiry.
         if found
@@ -137,6 +137,54 @@ impl Entry {
             Err(error) => Err(error),
         }
     }
+}
+
+impl Entry {
+    /// Waits until the mark may have been written or removed. The caller reads it then.
+    pub(super) async fn change_of_mark(&self, seen: &SeenMark) -> Result<(), Error> {
+        let error = match self.watch_mark(seen).await {
+            Err(error) if !is_history_lost(&error) => error,
+            Ok(()) | Err(_) => return Ok(()),
+        };
+        let kind = error.kind();
+        // The node or the tenant has too many watches, or the token has lost its right to the mark.
+        if matches!(
+            kind,
+            ErrorKind::Overloaded | ErrorKind::QuotaExceeded | ErrorKind::Forbidden
+        ) {
+            tokio::time::sleep(RECIPE_LOOK_PAUSE).await;
+            return Ok(());
+        }
+        Err(error)
+    }
+
+    async fn watch_mark(&self, seen: &SeenMark) -> Result<(), Error> {
+        let concord = &self.concord;
+        let mark = &seen.keys.mark;
+        let Some(_permit) = concord.own_watch_permit() else {
+            let tenant = self.service.split_once('#').map(|(tenant, _)| tenant);
+            let root = service::root(tenant, service::STATE_ROOT);
+            let existed = seen.mark.is_some();
+            return concord
+                .shared_change_of(root.as_bytes(), mark, seen.revision, existed)
+                .await;
+        };
+        let opened = concord
+            .watch()
+            .key(mark)
+            .from_revision(seen.revision.next())
+            .await;
+        let mut watcher = concord.check_cluster(seen.cluster_changes).and(opened)?;
+        let stopped = || Error::new(ErrorKind::ShuttingDown, "the watch of the drain mark has stopped");
+        while watcher.next().await.ok_or_else(stopped)??.events.is_empty() {}
+        Ok(())
+    }
+}
+
+/// Waits until a renewal has not found the lease.
+pub(super) async fn until_lease_ends(lease: &OwnLease) {
+    let has_ended = |error: Error| matches!(error.kind(), ErrorKind::LeaseNotFound | ErrorKind::ShuttingDown);
+    while !lease.held().renewed().await.is_err_and(has_ended) {}
 }
 
 fn end_by(event: &WatchEvent, listing: &Listing) -> Option<End> {

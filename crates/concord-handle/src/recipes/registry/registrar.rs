@@ -5,6 +5,9 @@
 //! - All attempts of a listing use one lease, so an attempt that arrives late changes nothing.
 //! - The first listing replaces any instance. A later one writes only if the key is absent, or has a lease of this process.
 //!
+//! A process with the rights for it keeps a state key, and takes the steps of `state`. Any other one has only its key in the
+//! list: it ignores marks, and revokes its lease while it fails.
+//!
 //! Every step can be cancelled, and can be repeated after an error.
 
 use std::collections::VecDeque;
@@ -13,9 +16,11 @@ use std::time::Duration;
 
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::Value;
+use concord_query::service::{InstanceState, Phase};
 use parking_lot::Mutex;
 
-use super::end::End;
+use super::end::{End, until_lease_ends};
+use super::state::{ATTEMPTS_MAX, DrainMark, Intent, ProcessKeys, Snapshot, keeps_changing, shortened};
 use super::{Entry, REGISTER, Registry};
 use crate::concord::{Concord, IntoValue, Leased, carried, ttl_millis};
 use crate::error::{Error, ErrorKind};
@@ -27,6 +32,8 @@ use crate::txn::key;
 const FORMER_LEASES_MAX: usize = 64;
 /// Without history, the key of another process counts as a replacement once it has lasted for this many TTLs.
 const PREDECESSOR_TTLS: u32 = 2;
+/// The state key of an unlisted process shows operators a value up to this size. The process itself keeps any value.
+const SHOWN_VALUE_BYTES_MAX: usize = 4 << 10;
 
 /// The instance of one process. If it is dropped, its lease is revoked in the background.
 #[doc(hidden)]
@@ -42,6 +49,27 @@ pub struct Registrar {
     has_listed: bool,
     /// How much longer the next listing waits for the key of another process to expire.
     predecessor_wait: Duration,
+    /// Why the instance cannot serve.
+    pub(super) failure: Option<String>,
+    /// What the last step has reached. `None` while the process is not registered.
+    phase: Option<Phase>,
+    /// What the last step has seen of the mark. `None` without a state key.
+    seen: Option<SeenMark>,
+    /// Whether the store has what this process wants, as far as it knows.
+    is_settled: bool,
+    /// Whether a write with the state key has had no answer, and so may still arrive.
+    has_open_write: bool,
+    /// Whether the key in the list may have the present lease.
+    may_be_listed: bool,
+}
+
+/// The mark of an instance at a revision.
+#[derive(Clone, Debug)]
+pub(super) struct SeenMark {
+    pub(super) keys: ProcessKeys,
+    pub(super) mark: Option<DrainMark>,
+    pub(super) revision: Revision,
+    pub(super) cluster_changes: u64,
 }
 
 /// The key of an instance under one lease.
@@ -80,6 +108,12 @@ impl Registry {
             former_leases: VecDeque::new(),
             has_listed: false,
             predecessor_wait: Duration::ZERO,
+            failure: None,
+            phase: None,
+            seen: None,
+            is_settled: false,
+            has_open_write: false,
+            may_be_listed: false,
         })
     }
 }
@@ -103,43 +137,127 @@ impl Registrar {
         self.entry.concord.is_passing(error)
     }
 
-    /// Lists the instance. If it is listed already, waits until it has expired.
+    /// Returns whether the instance is serving, failing or drained. `None`: it is not registered.
+    pub fn state(&self) -> Option<InstanceState> {
+        self.phase.map(Phase::state)
+    }
+
+    /// Returns the reason of the mark, while the instance is drained.
+    pub fn drain_reason(&self) -> Option<&str> {
+        Some(&self.seen.as_ref()?.mark.as_ref()?.reason)
+    }
+
+    /// Says why the instance cannot serve, or that it can. The next [`Registrar::advance`] writes that. While the instance
+    /// fails, its first cause stays.
+    pub fn set_failure(&mut self, cause: Option<&str>) {
+        if self.failure.is_some() != cause.is_some() {
+            self.failure = cause.map(shortened);
+            self.unsettle();
+        }
+    }
+
+    pub(super) const fn unsettle(&mut self) {
+        self.is_settled = false;
+    }
+
+    pub(super) const fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
+    pub(super) fn lease(&self) -> Option<Arc<OwnLease>> {
+        self.lease.as_ref().map(|(lease, _)| Arc::clone(lease))
+    }
+
+    /// Lists or unlists the instance, as its failure and its mark demand. If that is done already, waits until its mark has
+    /// changed and applies that, or until it has expired.
     ///
     /// # Errors
     ///
     /// `condition_failed` if another client has removed or replaced the instance; otherwise those of a request.
     pub async fn advance(&mut self) -> Result<(), Error> {
-        let Some(listing) = &self.listing else {
-            return self.list().await;
+        if self.is_settled
+            && let Some(end) = self.next_change().await?
+            && !self.has_unlisted_itself(end).await?
+        {
+            return self.handle_end(end);
+        }
+        self.unsettle();
+        self.settle().await
+    }
+
+    /// Waits for the end of the registration. Returns `None` if its mark may have changed instead.
+    async fn next_change(&self) -> Result<Option<End>, Error> {
+        let entry = &self.entry;
+        let end = async {
+            if let Some(listing) = &self.listing {
+                return entry.end_of(listing).await;
+            }
+            match &self.lease {
+                Some((lease, _)) => until_lease_ends(lease).await,
+                None => std::future::pending().await,
+            }
+            Ok(End::Forgotten)
         };
-        let concord = &self.entry.concord;
-        let end = tokio::select! {
+        let mark = async {
+            match &self.seen {
+                Some(seen) => entry.change_of_mark(seen).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
             biased;
-            // The shutdown itself removes the key, so it is checked first.
-            error = concord.shutdown_begun() => return Err(error),
-            end = self.entry.end_of(listing) => end?,
+            // The shutdown itself removes the key, so it is checked first. After an end, the mark no longer matters.
+            error = entry.concord.shutdown_begun() => Err(error),
+            end = end => end.map(Some),
+            changed = mark => changed.map(|()| None),
+        }
+    }
+
+    /// A store from a backup can have an earlier state of this process, in which it was not listed. That is no removal.
+    async fn has_unlisted_itself(&mut self, end: End) -> Result<bool, Error> {
+        let (End::Removed, Some(seen)) = (end, &self.seen) else {
+            return Ok(false);
         };
-        let is_same_cluster = concord.cluster_changes() == listing.lease.cluster_changes;
+        let phase = match seen.keys.read(&self.entry.concord).await {
+            Err(error) if error.kind() == ErrorKind::Forbidden => None,
+            snapshot => snapshot?.phase(),
+        };
+        Ok(matches!(phase, Some(Phase::Failing | Phase::Drained)))
+    }
+
+    fn handle_end(&mut self, end: End) -> Result<(), Error> {
+        let cluster_changes = self.lease.as_ref().map(|(lease, _)| lease.cluster_changes);
+        let is_same_cluster = cluster_changes == Some(self.entry.concord.cluster_changes());
         match end {
-            End::Expired => {}
             End::Removed if is_same_cluster => return Err(self.entry.removed()),
             // Another cluster has never had this listing, so no client has removed it there.
-            End::Removed | End::Forgotten => {
-                self.predecessor_wait = self.entry.ttl.saturating_mul(PREDECESSOR_TTLS)
+            End::Removed | End::Forgotten if self.has_listed => {
+                self.predecessor_wait = self.entry.ttl.saturating_mul(PREDECESSOR_TTLS);
             }
+            End::Expired | End::Removed | End::Forgotten => {}
         }
-        self.listing = None;
-        if let Some((lease, _)) = self.lease.take() {
+        if let Some(lease) = self.take_lease() {
             self.remember(lease.id(), false);
         }
         Ok(())
     }
 
+    /// Forgets the lease, and all that was written with it.
+    fn take_lease(&mut self) -> Option<Arc<OwnLease>> {
+        self.listing = None;
+        self.phase = None;
+        self.seen = None;
+        self.is_settled = false;
+        self.has_open_write = false;
+        self.may_be_listed = false;
+        self.lease.take().map(|(lease, _)| lease)
+    }
+
     /// Deregisters the instance. The renewals stop at once, so after an error it disappears with its TTL at the latest.
     pub async fn unlist(&mut self) -> Result<(), Error> {
-        self.listing = None;
-        if let Some((lease, _)) = self.lease.take() {
+        if let Some(lease) = self.take_lease() {
             self.remember(lease.id(), true);
+            lease.held().stop_renewals();
             // A dropped lease would be revoked a second time.
             if let Some(lease) = Arc::into_inner(lease) {
                 lease.hand_over();
@@ -155,24 +273,19 @@ impl Registrar {
         Ok(())
     }
 
-    async fn list(&mut self) -> Result<(), Error> {
+    async fn settle(&mut self) -> Result<(), Error> {
         self.entry.concord.check_running()?;
         // An earlier attempt to replace must not arrive after this one. It fails once its lease is gone.
-        if !self.has_listed && self.lease.is_none() {
+        // And a failing instance repeats a revocation that has failed.
+        if self.lease.is_none() && (!self.has_listed || self.failure.is_some()) {
             self.unlist().await?;
         }
         self.wait_for_predecessor().await?;
         let lease = self.lease_for_listing().await?;
-        let written = self.write(&lease).await;
-        if written
-            .as_ref()
-            .is_err_and(|error| error.kind() == ErrorKind::LeaseNotFound)
-        {
-            self.lease = None;
-            self.remember(lease.id(), false);
+        if let Err(error) = self.write_with(lease).await {
+            return Err(self.after_failed_step(error).await);
         }
-        self.listing = Some(written?);
-        self.has_listed = true;
+        self.is_settled = true;
         // The key has left these leases, so their revocation is no longer urgent.
         for former in &mut self.former_leases {
             if std::mem::take(&mut former.needs_revocation) {
@@ -180,6 +293,124 @@ impl Registrar {
             }
         }
         Ok(())
+    }
+
+    async fn write_with(&mut self, lease: Arc<OwnLease>) -> Result<(), Error> {
+        // A process that was listed without a state key stays without one, and is not refused again.
+        let is_without_state = self.listing.is_some() && self.seen.is_none();
+        if !is_without_state && let Ok(keys) = self.entry.process_keys(lease.id()) {
+            match self.write_with_state(&lease, keys).await {
+                Err(error) if error.kind() == ErrorKind::Forbidden => self.seen = None,
+                written => return written,
+            }
+        }
+        if self.failure.is_some() {
+            drop(lease);
+            self.unlist().await?;
+            self.phase = Some(Phase::Failing);
+            return Ok(());
+        }
+        if self.listing.is_none() {
+            self.may_be_listed = true;
+            self.listing = Some(self.write(&lease).await?);
+            self.has_listed = true;
+            self.phase = Some(Phase::Serving);
+        }
+        Ok(())
+    }
+
+    async fn after_failed_step(&mut self, error: Error) -> Error {
+        // The watch of a listed instance tells why its lease has ended.
+        if error.kind() == ErrorKind::LeaseNotFound && self.listing.is_none() {
+            if let Some(lease) = self.take_lease() {
+                self.remember(lease.id(), false);
+            }
+            return error;
+        }
+        // The instance must leave the list, even if its state cannot be written. Without renewals, it does so in any case.
+        let is_marked = self.seen.as_ref().is_some_and(|seen| seen.mark.is_some());
+        if self.may_be_listed && (self.failure.is_some() || is_marked) {
+            // The next step repeats a revocation that fails, or deletes the key.
+            drop(self.unlist().await);
+        }
+        error
+    }
+
+    async fn write_with_state(&mut self, lease: &Arc<OwnLease>, keys: ProcessKeys) -> Result<(), Error> {
+        if self.seen.is_none() {
+            self.entry.check_state_rights(&keys).await?;
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            let cluster_changes = self.entry.concord.cluster_changes();
+            let snapshot = keys.read(&self.entry.concord).await?;
+            self.seen = Some(SeenMark {
+                keys: keys.clone(),
+                mark: snapshot.mark.as_ref().map(DrainMark::of),
+                revision: snapshot.revision,
+                cluster_changes,
+            });
+            // The lease has ended. The watch of the key tells whether it has expired, or a client has revoked it.
+            if self.listing.is_some() && snapshot.state.is_none() && keys.own(&snapshot).is_none() {
+                return Ok(());
+            }
+            if self.step(lease, &keys, &snapshot).await? {
+                return Ok(());
+            }
+        }
+        Err(keeps_changing(&self.entry.instance))
+    }
+
+    /// Returns `false` if a key has changed since the snapshot.
+    async fn step(
+        &mut self,
+        lease: &Arc<OwnLease>,
+        keys: &ProcessKeys,
+        snapshot: &Snapshot,
+    ) -> Result<bool, Error> {
+        if keys.is_removed(snapshot) {
+            return Err(self.entry.removed());
+        }
+        // `Registration::update` changes the value of a listed instance in the store first.
+        let own = keys.own(snapshot);
+        let value = own.map_or_else(|| self.value.lock().clone(), |own| own.value.clone());
+        self.has_listed |= own.is_some();
+        let former_leases: Vec<LeaseId> = self.former_leases.iter().map(|former| former.id).collect();
+        let intent = Intent {
+            value: &value,
+            kept_bytes_max: SHOWN_VALUE_BYTES_MAX,
+            failure: self.failure.as_deref(),
+            may_replace: !self.has_listed,
+            former_leases: &former_leases,
+        };
+        let mut plan = keys.plan(snapshot, &intent).ok_or_else(|| self.entry.removed())?;
+        // An earlier write may still arrive. It fails once the state key has another revision.
+        plan.writes_state |= self.has_open_write;
+        let is_listed = plan.phase == Phase::Serving;
+        let mut revision = snapshot.revision;
+        if plan.writes() {
+            let txn = keys
+                .transaction(&self.entry.concord, snapshot, &plan, &value)
+                .await?;
+            // From here on, a deletion of the key can be this write.
+            self.listing = None;
+            self.may_be_listed |= is_listed;
+            self.has_open_write = true;
+            let done = self.entry.concord.draft(txn).await?;
+            if !done.succeeded {
+                return Ok(false);
+            }
+            self.has_open_write = false;
+            revision = done.revision;
+        }
+        self.listing = is_listed.then(|| Listing {
+            lease: Arc::clone(lease),
+            token: plan.token(snapshot, revision),
+            since: revision,
+        });
+        self.has_listed |= is_listed;
+        self.may_be_listed = is_listed;
+        self.phase = Some(plan.phase);
+        Ok(true)
     }
 
     /// A backup can have the key of an earlier process with this name. Unlike that of a successor, it is not renewed.

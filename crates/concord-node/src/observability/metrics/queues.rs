@@ -72,11 +72,18 @@ impl Default for Queues {
 
 /// Returns the ids of the tenants that have keys of queues.
 pub fn tenants_with_queues(view: &ReadView) -> Vec<String> {
+    tenants_with(view, |id| {
+        first(view, &KeyRange::prefix(queue::root(Some(id)))).is_some()
+    })
+}
+
+/// Returns the ids of the tenants that pass a test.
+pub(super) fn tenants_with(view: &ReadView, test: impl Fn(&str) -> bool) -> Vec<String> {
     let (policy, mut found, mut after) = (Policy::of(view), Vec::new(), None);
     loop {
         let page = policy.tenants(after.as_ref(), PAGE_MAX).unwrap_or_default();
         let ids = page.iter().map(|tenant| tenant.id.to_string());
-        found.extend(ids.filter(|id| first(view, &KeyRange::prefix(queue::root(Some(id)))).is_some()));
+        found.extend(ids.filter(|id| test(id)));
         if page.len() < PAGE_MAX {
             return found;
         }
@@ -179,7 +186,7 @@ impl QueueFigures {
     }
 }
 
-fn first(view: &ReadView, range: &KeyRange) -> Option<Vec<u8>> {
+pub(super) fn first(view: &ReadView, range: &KeyRange) -> Option<Vec<u8>> {
     let record = view.records(range, Direction::Ascending).next()?;
     Some(record.key().to_vec())
 }

@@ -6,6 +6,7 @@ mod node;
 mod queues;
 mod requests;
 mod samples;
+mod services;
 
 use std::sync::LazyLock;
 
@@ -62,6 +63,7 @@ pub fn families() -> &'static [Family] {
             data::FAMILIES,
             node::FAMILIES,
             queues::FAMILIES,
+            services::FAMILIES,
         ]
         .concat()
     });

@@ -15,7 +15,9 @@ use concord_raft::stats::{LogStats, NodeStats};
 use super::http::HttpMetrics;
 use crate::error::Error;
 use crate::lifecycle::local::{LocalNode, Readiness};
-use crate::observability::metrics::{Largest, Process, QueueFigures, Queues, Requests, TenantRequests};
+use crate::observability::metrics::{
+    Largest, Process, QueueFigures, Queues, Requests, Services, TenantRequests,
+};
 
 /// The data from which the metric families are read.
 pub(super) struct Reading {
@@ -28,6 +30,7 @@ pub(super) struct Reading {
     pub(super) process: Process,
     pub(super) tenants: Arc<Largest>,
     pub(super) queues: Vec<QueueFigures>,
+    pub(super) services: Services,
     pub(super) http: Option<Arc<dyn HttpMetrics>>,
     pub(super) peers: Vec<(&'static str, NetStats)>,
     pub(super) gossip: Option<GossipStats>,
@@ -57,6 +60,7 @@ impl Reading {
             process: Process::default(),
             tenants: Arc::default(),
             queues: Vec::new(),
+            services: Services::default(),
             http,
             peers: concord.running().peer_stats(),
             gossip: concord.running().gossip_stats(),
@@ -71,11 +75,12 @@ impl Reading {
         since.unwrap_or_default().as_secs_f64()
     }
 
-    /// Reads the values that need a search: those of the tenants, of the queues and of the process.
+    /// Reads the values that need a search: those of the tenants, of the queues, of the services and of the process.
     pub(super) fn look_through(&mut self) {
         self.process = Process::look(self.concord.running().data_dir());
         self.tenants = self.tenant_requests().stored(&self.view);
         self.queues = Queues::of(&self.view, self.concord.service().wall_clock()).into_measured();
+        self.services = Services::of(&self.view);
     }
 
     pub(super) fn requests(&self) -> &Requests {

@@ -10,13 +10,13 @@ use concord_core::options::ReadPlan;
 use concord_core::view::{KeyFilter, ReadView, ScanOutput, ScanRequest, Usage};
 use concord_node::rates::operations_left;
 use concord_node::service::AuthorizedView;
+use concord_query::service::{LIST_ROOT, STATE_ROOT};
 use tokio::time::Instant;
 
 use super::Local;
 use super::access::policy;
 use crate::concord::tenants::QuotaChange;
 use crate::error::{Error, ErrorKind};
-use crate::recipe_name::Kind;
 use crate::tenants::{Limit, Name, Quota, Tenant, TenantId, TenantUsage, Tenants};
 
 impl Local {
@@ -59,8 +59,7 @@ impl Local {
         let deadline = Instant::now() + plan.timeout;
         let seen = self.view(KeyRange::all(), |all| Read::Scan(all), &plan).await?;
         let search = seen.search(deadline);
-        let root = |id: &str| format!("{id}:{}", Kind::Service.root());
-        let tenants = move || tenants_with_keys(seen.view(), seen.filter(), root);
+        let tenants = move || tenants_with_keys(seen.view(), seen.filter(), &[LIST_ROOT, STATE_ROOT]);
         self.running().searching(search, tenants).await
     }
 
@@ -191,19 +190,16 @@ fn page(local: &Local, seen: &AuthorizedView, after: Option<&TenantId>) -> Resul
     Ok(tenants.collect())
 }
 
-/// Returns the tenants that have a visible key below their `root`.
-fn tenants_with_keys(
-    view: &ReadView,
-    filter: Option<&dyn KeyFilter>,
-    root: impl Fn(&str) -> String,
-) -> Vec<String> {
-    let has_keys = |id: &String| {
-        let mut request = ScanRequest::new(KeyRange::prefix(root(id)));
+/// Returns the tenants that have a visible key below one of these roots in their namespace.
+fn tenants_with_keys(view: &ReadView, filter: Option<&dyn KeyFilter>, roots: &[&str]) -> Vec<String> {
+    let has_keys_below = |prefix: String| {
+        let mut request = ScanRequest::new(KeyRange::prefix(prefix));
         request.limit = 1;
         request.output = ScanOutput::Keys;
         let page = view.scan_shown(&request, filter);
         page.is_ok_and(|page| !page.records.is_empty())
     };
+    let has_keys = |id: &String| roots.iter().any(|root| has_keys_below(format!("{id}:{root}")));
     let mut found = Vec::new();
     let mut after = None;
     loop {
