@@ -95,7 +95,7 @@ def test_the_page_on_schedules_runs():
 
 
 def test_the_page_on_locks_runs(db):
-    assert run_page("recipes") == ["the lock is taken", "balance 80", "the leader is 10.0.0.1:8080"]
+    assert run_page("locks") == ["the lock is taken", "balance 80", "the leader is 10.0.0.1:8080"]
     assert db.get("dispatch:round") == 3
 
 
