@@ -99,6 +99,23 @@ def test_the_page_on_locks_runs(db):
     assert db.get("dispatch:round") == 3
 
 
+def test_the_cron_job_of_the_page_on_locks_runs_once_and_reports_an_outage(node, dead_address):
+    (script,) = blocks("sh", "docs/guide/locks.md")
+    # The day must not end during the test.
+    command = ["sh", "-c", "date() { echo today; }\n" + script, "once-a-day", "report", "echo", "ran"]
+
+    def run(endpoint, timeout=PATIENCE):
+        variables = {**os.environ, "CONCORD_ENDPOINTS": endpoint, "CONCORD_TIMEOUT": f"{timeout:.0f}s"}
+        done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+        return done.returncode, done.stdout, done.stderr
+
+    machines = [background(run, node.url) for _ in range(3)]
+    results = [machine.result(PATIENCE) for machine in machines] + [run(node.url)]
+    assert sorted(results) == [(0, "", "")] * 3 + [(0, "ran\n", "")]
+    code, output, error = run(dead_address, timeout=1)
+    assert (code, output) == (1, "") and "unreachable" in error
+
+
 def test_the_page_on_rate_limits_runs():
     assert run_page("rate-limits") == [*["granted"] * 3, "denied", "POST https://example.org", "True"]
 
