@@ -3,8 +3,9 @@
 import griffe
 
 _ASYNCIO = ("concord_kv.aio", "concord_kv._aio_registry")
-_INTERFACES = ("concord_kv._blocking", "concord_kv._shared", *_ASYNCIO)
-_READING_ORDER = ("concord_kv._blocking", "concord_kv._names", "concord_kv._results", "concord_kv._errors")
+_BLOCKING = ("concord_kv._blocking", "concord_kv._blocking_registry")
+_INTERFACES = (*_BLOCKING, "concord_kv._shared", *_ASYNCIO)
+_READING_ORDER = (*_BLOCKING, "concord_kv._names", "concord_kv._results", "concord_kv._errors")
 
 
 class PublicView(griffe.Extension):

@@ -10,17 +10,15 @@ from ._blocking import (
     Job,
     Lock,
     Mirror,
-    Observation,
     Queue,
     RateLimiter,
-    Registration,
-    Registry,
     Transaction,
     Watch,
     connect,
     from_env,
     open,
 )
+from ._blocking_registry import Observation, Registration, Registry
 from ._errors import (
     Busy,
     Compacted,
