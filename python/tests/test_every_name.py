@@ -113,6 +113,15 @@ async def use_registry(do, db):
     assert await do(registry.services()) == [("api", 1)]
     await do(registration.deregister())
     assert await do(registry.services()) == []
+    async with do.enter(registry.register("db", "c", 1, failing="starts")) as registration:
+        await do(registration.set_serving())
+        await do(registration.set_failing("no disk"))
+        assert registration.state == "failing"
+        assert await do(registry.drain("db", "c", reason="repair", allow_last=True)) > 0
+        (status,) = await do(registry.states("db"))
+        assert (status.cause, status.mark.reason) == ("no disk", "repair")
+        assert await do(registry.undrain("db", "c"))
+        assert [(it.service, it.failing) for it in await do(registry.summaries())] == [("db", 1)]
 
 
 async def use_queues(do, db):

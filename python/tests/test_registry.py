@@ -87,14 +87,18 @@ def test_a_replacement_ends_the_earlier_registration_and_outlasts_it(remote):
 
 
 def test_an_expired_instance_returns_with_its_last_value_although_an_answer_is_lost(relayed, relay, remote):
+    losses = iter([LOSE])
+
+    def lose_first_listing(path, _):
+        relay.faults = losses if path.endswith("/instances/a") else iter([])
+
     with relayed.registry(ttl=TTL).register("web", "a", "first") as registration:
         registration.update(b"\xff")
         token = registration.token
         expire(relay, remote)
         with pytest.raises(concord_kv.Lost):
             registration.check()
-        relay.path_part, relay.faults = "/txn", iter([LOSE])
-        reconnect(relay)
+        relay.intercept = lose_first_listing
         assert wait_for(lambda: registration.token) > token
         assert listed(remote) == [("a", b"\xff")]
     assert listed(remote) == []
@@ -212,7 +216,7 @@ def test_an_observer_whose_polls_are_refused_warns_and_reads_no_list(relayed, re
 
 
 def test_an_expired_instance_returns_when_its_quota_has_room_again(relayed, relay, remote, node, caplog):
-    subprocess.run(["concord", "--endpoints", node.url, "tenant", "create", "shop", "--max-keys", "1"], check=True)
+    subprocess.run(["concord", "--endpoints", node.url, "tenant", "create", "shop", "--max-keys", "2"], check=True)
     with relayed.registry(ttl=TTL).register("shop#web", "a", 1) as registration:
         expire(relay, remote, "shop#web")
         remote.put("shop:filler", 1)
@@ -226,7 +230,7 @@ def test_an_expired_instance_returns_when_its_quota_has_room_again(relayed, rela
     assert caplog.text.count("quota_exceeded") == 1
 
 
-@pytest.mark.parametrize("step", ["/keep_alive", "/kv/bulk/get", "/leases", "/txn"])
+@pytest.mark.parametrize("step", ["/keep_alive", "/kv/bulk/get", "/leases", "/instances/a"])
 def test_each_step_of_a_registration_outlasts_a_refusal_that_can_pass(relayed, relay, remote, step):
     refused = []
 
@@ -248,7 +252,7 @@ def test_each_step_of_a_registration_outlasts_a_refusal_that_can_pass(relayed, r
 def test_a_refused_token_ends_an_expired_registration(relayed, relay, remote, status, code):
     registration = relayed.registry(ttl=2).register("web", "a", 1)
     expire(relay, remote)
-    relay.intercept = lambda path, _: rejection(status, code) if path.endswith("/txn") else None
+    relay.intercept = lambda path, _: rejection(status, code) if path.endswith("/instances/a") else None
     assert registration.ended(PATIENCE)
     with pytest.raises(concord_kv.Error, match=code):
         registration.check()

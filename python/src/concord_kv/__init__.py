@@ -36,15 +36,18 @@ from ._errors import (
 from ._names import escape_name
 from ._results import (
     Decision,
+    DrainMark,
     Enqueued,
     Event,
     Instance,
+    InstanceStatus,
     JobInfo,
     Listing,
     QueueStatus,
     Record,
     Records,
     ScheduleInfo,
+    ServiceSummary,
     Snapshot,
 )
 
@@ -54,6 +57,7 @@ __all__ = [
     "Concord",
     "ConditionFailed",
     "Decision",
+    "DrainMark",
     "Election",
     "Enqueued",
     "Error",
@@ -61,6 +65,7 @@ __all__ = [
     "GiveUp",
     "Guard",
     "Instance",
+    "InstanceStatus",
     "Job",
     "JobInfo",
     "Listing",
@@ -79,6 +84,7 @@ __all__ = [
     "Registration",
     "Registry",
     "ScheduleInfo",
+    "ServiceSummary",
     "Snapshot",
     "Transaction",
     "Unavailable",

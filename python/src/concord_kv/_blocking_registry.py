@@ -6,11 +6,12 @@ import math
 
 from ._client import HURRIED_SECONDS, Client
 from ._drivers.threads import finish
-from ._operations import levels, registrations, services
+from ._operations import drains, levels, registrations, services
 from ._operations.levels import Consistency
-from ._results import Instance, Listing
+from ._results import Instance, InstanceStatus, Listing, ServiceSummary
 from ._shared import BaseRegistration
 from ._times import Duration, seconds
+from ._values import text
 
 
 class Registry:
@@ -20,16 +21,21 @@ class Registry:
         self._client = client
         self._ttl = ttl
 
-    def register(self, service: str, instance: str, value: object) -> Registration:
-        """Registers an instance with a value such as its address, and replaces an instance of that name."""
-        registrar = registrations.Registrar(self._client, service, instance, value, self._ttl)
+    def register(self, service: str, instance: str, value: object, *, failing: str | None = None) -> Registration:
+        """Registers an instance with a value such as its address, and replaces an instance of that name.
+
+        Args:
+            failing: A cause with which it begins as failing. It is then neither listed nor replaces an instance,
+                until `set_serving`.
+        """
+        registrar = registrations.Registrar(self._client, service, instance, value, self._ttl, failing)
         finish(registrar.start())
         return Registration(registrar)
 
     def instances(
         self, service: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
     ) -> Listing[Instance]:
-        """Returns the instances, in the order of their names. The options are those of `Concord.get`."""
+        """Returns the listed instances, in the order of their names. The options are those of `Concord.get`."""
         return finish(services.instances(self._client, service, levels.query_of(consistency, max_staleness)))
 
     def services(
@@ -43,6 +49,47 @@ class Registry:
             max_staleness: Makes the read eventual, and fails if the answer could be older than this.
         """
         return finish(services.services(self._client, prefix, levels.query_of(consistency, max_staleness)))
+
+    def states(
+        self, service: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Listing[InstanceStatus]:
+        """Returns all instances, also those that fail or are drained. The options are those of `Concord.get`."""
+        return finish(services.states(self._client, service, levels.query_of(consistency, max_staleness)))
+
+    def summaries(
+        self, prefix: str = "", *, consistency: Consistency | None = None, max_staleness: Duration | None = None
+    ) -> Listing[ServiceSummary]:
+        """Counts the instances of each service by their states. The options are those of `services`."""
+        return finish(services.summaries(self._client, prefix, levels.query_of(consistency, max_staleness)))
+
+    def drain(
+        self,
+        service: str,
+        instance: str,
+        *,
+        reason: str = "",
+        ttl: Duration | None = None,
+        allow_last: bool = False,
+        wait: Duration = 30,
+    ) -> int:
+        """Takes an instance out of the list, and lets its process run. Returns the revision of the mark that does so.
+
+        It returns when the instance has left the list. One in Python leaves at its next renewal. It raises `NotFound`
+        for an unknown instance, and `ConditionFailed` for the last one that serves or for one without a state.
+
+        Args:
+            reason: A text for other operators.
+            ttl: How long the mark lasts. Without it, it lasts until `undrain`, also across restarts of the instance.
+            allow_last: Whether to drain it although no other instance serves.
+            wait: The time after which it raises `OutcomeUnknown` with the code "timeout". The mark then stays.
+        """
+        return finish(
+            drains.drain(self._client, service, instance, reason=reason, ttl=ttl, allow_last=allow_last, wait=wait)
+        )
+
+    def undrain(self, service: str, instance: str) -> bool:
+        """Removes the mark of an instance, and returns whether it had one. It does not wait until that is listed."""
+        return finish(drains.undrain(self._client, service, instance))
 
     def watch(
         self, service: str, *, consistency: Consistency | None = None, max_staleness: Duration | None = None
@@ -66,6 +113,17 @@ class Registration(BaseRegistration):
     def update(self, value: object) -> int:
         """Changes the value that others see, and returns the revision. Raises `Lost` unless it is registered."""
         return finish(self._registrar.update(value))
+
+    def set_failing(self, cause: str) -> None:
+        """Takes the instance out of the list, and shows it as failing. While it fails, its first cause stays.
+
+        If it raises because of an outage, the registration applies the state as soon as it can.
+        """
+        finish(self._registrar.set_failure(text(cause, "a cause")))
+
+    def set_serving(self) -> None:
+        """Lists a failing instance again, unless it is drained. An outage has the same effect as on `set_failing`."""
+        finish(self._registrar.set_failure(None))
 
     def ended(self, timeout: Duration | None = None) -> bool:
         """Waits until the registration has ended for good. `check` then raises the reason.

@@ -89,6 +89,56 @@ class Instance:
     token: int
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DrainMark:
+    """The request that an instance leaves the list. It lasts until `undrain`, or until `expires_at`."""
+
+    reason: str
+    since: float | None
+    expires_at: float | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InstanceStatus:
+    """An instance of a service, whether it serves or not.
+
+    Attributes:
+        state: "draining" has a mark and is still listed. "absent" is a mark without an instance.
+        token: The fencing token, while it is listed.
+        since: When its process entered this state.
+        cause: Why it fails.
+        can_drain: Whether its process keeps a state, which `drain` needs.
+    """
+
+    instance: str
+    state: Literal["serving", "failing", "draining", "drained", "absent"]
+    value: Any = field(repr=False)
+    lease: int | None
+    token: int | None
+    since: float | None
+    cause: str | None
+    mark: DrainMark | None
+    can_drain: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceSummary:
+    """The numbers of the instances of a service.
+
+    Attributes:
+        instances: Those that are listed.
+        drained: Those with a mark, also if they are still listed.
+        absent: The marks without an instance.
+    """
+
+    service: str
+    instances: int
+    serving: int
+    failing: int
+    drained: int
+    absent: int
+
+
 @dataclass(frozen=True, slots=True)
 class Event:
     """A change of a key. Only a put has a value."""

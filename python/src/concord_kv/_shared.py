@@ -2,7 +2,7 @@
 
 import weakref
 from collections.abc import Callable
-from typing import Concatenate, Generic, ParamSpec, Protocol, TypeVar
+from typing import Concatenate, Generic, Literal, ParamSpec, Protocol, TypeVar
 
 from ._client import Client
 from ._operations.claims import Claim
@@ -142,12 +142,18 @@ class BaseRegistration:
 
     @property
     def token(self) -> int | None:
-        """The fencing token, or `None` while `check` fails. It rises when the instance is registered again."""
+        """The fencing token, or `None` unless `state` is "serving". It rises when the instance is listed again."""
         entry = self._registrar.registered()
-        return None if entry is None else entry.token
+        return entry.token if entry and entry.state == "serving" else None
+
+    @property
+    def state(self) -> Literal["serving", "failing", "drained"] | None:
+        """The state at the last answer of the store, or `None` while `check` fails. Only "serving" is listed."""
+        entry = self._registrar.registered()
+        return None if entry is None else entry.state
 
     def check(self) -> None:
-        """Raises `Lost` unless the instance is registered, as far as this process knows.
+        """Raises `Lost` unless the instance is registered, as far as this process knows. It may be failing or drained.
 
         If another error has ended the registration, such as `forbidden`, it raises that one.
         """

@@ -49,15 +49,18 @@ from ._operations.claims import Claim
 from ._operations.levels import Consistency
 from ._results import (
     Decision,
+    DrainMark,
     Enqueued,
     Event,
     Instance,
+    InstanceStatus,
     JobInfo,
     Listing,
     QueueStatus,
     Record,
     Records,
     ScheduleInfo,
+    ServiceSummary,
     Snapshot,
 )
 from ._settings import TIMEOUT_DEFAULT
@@ -86,6 +89,7 @@ __all__ = [
     "Concord",
     "ConditionFailed",
     "Decision",
+    "DrainMark",
     "Election",
     "Enqueued",
     "Error",
@@ -93,6 +97,7 @@ __all__ = [
     "GiveUp",
     "Guard",
     "Instance",
+    "InstanceStatus",
     "Job",
     "JobInfo",
     "Listing",
@@ -111,6 +116,7 @@ __all__ = [
     "Registration",
     "Registry",
     "ScheduleInfo",
+    "ServiceSummary",
     "Snapshot",
     "Transaction",
     "Unavailable",

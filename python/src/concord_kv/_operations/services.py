@@ -5,9 +5,9 @@ from urllib.parse import urlencode
 from .._client import Client
 from .._errors import Error, Unavailable
 from .._names import name_segment
-from .._results import Instance, Listing
+from .._results import DrainMark, Instance, InstanceStatus, Listing, ServiceSummary
 from .._times import steady_clock
-from .._transport.messages import Request
+from .._transport.messages import Request, segment
 from .._transport.scope import Scope
 from .._values import Fields, decode_value, text
 from . import watches
@@ -22,10 +22,18 @@ def path(service: str) -> str:
     return f"/services/{name_segment(service, 'the name of a service')}"
 
 
-def key_prefix(service: str) -> str:
+def instance_path(service: str, instance: str) -> str:
+    return f"{path(service)}/instances/{segment(instance, 'the name of an instance')}"
+
+
+def key_prefix(service: str, root: str = "service:") -> str:
     """Returns the start of the keys of its instances, as docs/reference/key-layout.md lists them."""
     tenant, _, name = service.rpartition("#")
-    return f"{tenant}:service:{name}#" if tenant else f"service:{name}#"
+    return f"{tenant}:{root}{name}#" if tenant else f"{root}{name}#"
+
+
+def state_key(service: str, instance: str, lease: int) -> str:
+    return f"{key_prefix(service, '@service:')}state#{instance}#{lease:016x}"
 
 
 async def instances(client: Client, service: str, level: str, scope: Scope | None = None) -> Listing[Instance]:
@@ -40,6 +48,47 @@ async def services(client: Client, prefix: str, level: str) -> Listing[tuple[str
     call = client.call(Request("GET", with_level(f"/services?{query}" if query else "/services", level)))
     answer = await call.run()
     found = ((it["service"], it["instances"]) for it in answer["services"])
+    return Listing(found, call.response.required_revision(), call.response.age())
+
+
+async def states(client: Client, service: str, level: str) -> Listing[InstanceStatus]:
+    call = client.call(Request("GET", with_level(f"{path(service)}?states=true", level)))
+    answer = await call.run()
+    return Listing(map(_status_of, answer["instances"]), call.response.required_revision(), call.response.age())
+
+
+def _status_of(fields: Fields) -> InstanceStatus:
+    return InstanceStatus(
+        instance=fields["instance"],
+        state=fields["state"],
+        value=decode_value(fields),
+        lease=fields["lease"],
+        token=fields["token"],
+        since=_time_of(fields["since"]),
+        cause=fields["cause"],
+        mark=_mark_of(fields["mark"]),
+        can_drain=fields["can_drain"],
+    )
+
+
+def _mark_of(fields: Fields | None) -> DrainMark | None:
+    if fields is None:
+        return None
+    return DrainMark(
+        reason=fields["reason"], since=_time_of(fields["since"]), expires_at=_time_of(fields["expires_at"])
+    )
+
+
+def _time_of(milliseconds: int | None) -> float | None:
+    return None if milliseconds is None else milliseconds / 1000
+
+
+async def summaries(client: Client, prefix: str, level: str) -> Listing[ServiceSummary]:
+    query = urlencode({"states": "true", "prefix": text(prefix, "a prefix")})
+    call = client.call(Request("GET", with_level(f"/services?{query}", level)))
+    answer = await call.run()
+    names = ("service", "instances", "serving", "failing", "drained", "absent")
+    found = (ServiceSummary(**{name: it[name] for name in names}) for it in answer["services"])
     return Listing(found, call.response.required_revision(), call.response.age())
 
 
