@@ -45,8 +45,68 @@ step("shows services with the state of their instances", async () => {
   await register("search/instances/eu-1", "10.0.2.4:9200", "10m");
   await open("services");
   await see("expiredeu-3", "tbody tr");
-  assert(row("10.0.1.5:8080").textContent.startsWith("alive") && text().includes("2 registered"), "the instances that are alive");
+  assert(row("10.0.1.5:8080").textContent.startsWith("serving") && text().includes("2 serving1 expired"), "the instances that serve");
+  assert(row("10.0.1.5:8080").textContent.endsWith("keeps no state"), "an instance that cannot be drained");
   await look("services");
+});
+
+step("shows why an instance fails, and drains instances", async () => {
+  const path = (name) => `/services/shop/instances/${name}`;
+  const register = async (name, more) => [name, (await api("PUT", path(name), { value: `${name}.internal:80`, ttl: "10m", state: "serving", ...more })).lease];
+  const leases = [await register("web-1"), await register("web-2")];
+  await register("web-3", { state: "failing", cause: "<b>status 503</b>\u202e" });
+  const listed = async () => (await api("GET", "/services/shop")).instances.map(({ instance }) => instance).join();
+  /// The node applies a mark at the next renewal of its instance.
+  const renewUntil = (expected) =>
+    until(`the list “${expected}”`, async () => {
+      for (const [name, lease] of leases) await api("POST", `${path(name)}/keep_alive`, { lease });
+      return (await listed()) === expected;
+    });
+  await open("services/shop");
+  await see("2 serving1 failing", "header");
+  assert(one("tbody tr").textContent.startsWith("failingweb-3web-3.internal:80<b>status 503</b>\\u{202e}for "), "the cause as text, in the first row");
+
+  await press("Drain", "web-1");
+  (await until("the question", () => one("dialog input"))).focus();
+  await type("<i>kernel</i> update");
+  await look("drain-question");
+  await agree("Drain");
+  await renewUntil("web-2");
+  await hear("web-1 is drained");
+  await see("drainedweb-1web-1.internal:80<i>kernel</i> update", "tbody tr");
+  await see("1 serving1 failing1 drained", "header");
+  await look("drained", ["phone", "dark", "desktop"]);
+
+  await press("Drain", "web-2");
+  await agree("Drain");
+  await see("Drain the last instance?", "dialog");
+  assert((await api("GET", "/services/shop?states=true")).instances[1].mark === null, "the last instance has a mark before the second question");
+  await agree("Drain anyway");
+  await renewUntil("");
+  await hear("web-2 is drained");
+  await open("services?prefix=shop");
+  await see("0 serving1 failing2 drained", "header");
+  await press("Undrain", "web-2");
+  await hear("web-2 is no longer drained");
+  await renewUntil("web-2");
+
+  await api("DELETE", `/leases/${leases.shift()[1]}`);
+  await see("absentweb-1", "tbody tr");
+  await signIn(await tokenOf("on-call", "viewer"));
+  await open("services/shop");
+  await see("status 503", "tbody tr");
+  assert(!one("tbody button"), "a viewer is offered a drain");
+  await signIn(ROOT);
+  await open("services/shop");
+  await press("Undrain", "web-1");
+  await until("the mark is gone", () => row("web-2") && !row("web-1"));
+
+  await api("POST", "/roles", { role: "shop-clients", permissions: ["read"], at: ["service:shop#*"] });
+  await signIn(await tokenOf("shop-client", "shop-clients"));
+  await open("services/shop");
+  await see("servingweb-2", "tbody tr");
+  assert(!row("web-3") && !one("tbody button") && text().includes("@service:shop#*"), "a token without rights to states");
+  await signIn(ROOT);
 });
 
 step("shows queues, and retries and deletes dead jobs", async () => {

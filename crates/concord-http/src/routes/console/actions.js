@@ -57,8 +57,8 @@ export function form({ work, fail, ...given }, ...inside) {
   return h("form", { class: "row", ...given, submit }, inside);
 }
 
-/// Asks before an action that destroys something. Returns whether the user agrees.
-export function ask(question, consequence, verb) {
+/// Asks before an action that destroys something. Returns whether the user agrees. The caller reads its `fields` afterwards.
+export function ask(question, consequence, verb, ...fields) {
   return new Promise((answer) => {
     const choose = (isAgreed) => {
       dialog.close();
@@ -67,7 +67,7 @@ export function ask(question, consequence, verb) {
     };
     const cancel = h("button", { type: "button", autofocus: true, click: () => choose(false) }, "Cancel");
     const agree = h("button", { type: "button", class: "primary danger", click: () => choose(true) }, verb);
-    const inside = h("div", { class: "stack" }, h("h2", { id: "question" }, question), h("p", {}, consequence), row(cancel, agree));
+    const inside = h("div", { class: "stack" }, h("h2", { id: "question" }, question), h("p", {}, consequence), fields, row(cancel, agree));
     const dialog = h("dialog", { "aria-labelledby": "question", close: () => choose(false) }, inside);
     document.body.append(dialog);
     dialog.showModal();
