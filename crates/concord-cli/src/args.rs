@@ -65,7 +65,7 @@ pub use self::directory::ServeArgs;
 pub(crate) use self::directory::{AcceptMoveArgs, ConsoleArgs, DIR};
 pub(crate) use self::fitted::fitted;
 pub(crate) use self::hold::{
-    CampaignArgs, ElectionCommand, HoldArgs, LockArgs, RegisterArgs, RegistryCommand,
+    CampaignArgs, DrainArgs, ElectionCommand, HoldArgs, LockArgs, RegisterArgs, RegistryCommand,
 };
 pub(crate) use self::index::{IndexCommand, LookupArgs};
 pub(crate) use self::input::{InputArgs, InputFormat};
@@ -210,7 +210,7 @@ pub(crate) enum Command {
     /// Campaign in an election, or show its leader.
     #[command(subcommand)]
     Election(ElectionCommand),
-    /// Register an instance of a service while this command runs, or find instances.
+    /// Register an instance of a service while this command runs, or find or drain instances.
     #[command(subcommand)]
     Registry(RegistryCommand),
     /// Show and pause queues, and list, add, cancel or retry their jobs.

@@ -98,7 +98,7 @@ pub(crate) struct RegisterArgs {
     pub(crate) grace: Option<std::time::Duration>,
     /// List the instance only while this address answers: `http://HOST:PORT/PATH` with a status from 200 to 299, or
     /// `tcp://HOST:PORT`, which notices no hang. Up to three redirects to the same host and port are followed. Three
-    /// failures in a row deregister the instance, until the next success.
+    /// failures in a row unlist the instance until the next success, and `list --states` shows their cause.
     #[arg(long, value_name = "URL")]
     pub(crate) check: Option<String>,
     /// The time from the start of one check to the start of the next.
@@ -115,17 +115,53 @@ pub(crate) struct RegisterArgs {
     pub(crate) client: ClientArgs,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct DrainArgs {
+    /// The name of the service.
+    pub(crate) service: String,
+    /// The name of the instance.
+    pub(crate) instance: String,
+    /// A text for other operators, of up to 1,024 bytes.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: Option<String>,
+    /// Let the instance return after this time, for example 2h. Without it, it stays drained until `undrain`.
+    #[arg(long)]
+    pub(crate) ttl: Option<String>,
+    /// Drain the instance even if no other instance serves.
+    #[arg(long)]
+    pub(crate) allow_last: bool,
+    /// How long to wait until the instance has left the list. After that the command fails, and the mark stays.
+    #[arg(long, default_value = "30s", value_parser = any_duration)]
+    pub(crate) wait: std::time::Duration,
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegistryCommand {
     /// Register an instance until interrupted, or while a command runs.
     Register(Box<RegisterArgs>),
-    /// List the instances of a service, or all services.
+    /// Take an instance out of the list, and let its process run. A mark keeps it out, also after a restart.
+    Drain(Box<DrainArgs>),
+    /// Remove the mark of a drained instance. It returns to the list unless its check fails.
+    Undrain {
+        /// The name of the service.
+        service: String,
+        /// The name of the instance.
+        instance: String,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// List the instances of a service that serve. Without a service, count the instances of each by their states.
     List {
         /// The name of the service.
         service: Option<String>,
         /// Only services whose names start with this prefix. ID# selects those of a tenant.
         #[arg(long, conflicts_with = "service")]
         prefix: Option<String>,
+        /// List all instances of the service with their states, also those that fail or are drained.
+        #[arg(long, requires = "service", conflicts_with = "prefix")]
+        states: bool,
         #[command(flatten)]
         level: LevelArgs,
         #[command(flatten)]

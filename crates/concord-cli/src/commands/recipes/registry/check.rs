@@ -15,10 +15,20 @@ use crate::args::RegisterArgs;
 use crate::error::CliError;
 use crate::output::note;
 
-/// So many failures in a row deregister an instance.
+/// So many failures in a row make a ready instance a failing one.
 const FAILURES_MAX: u32 = 3;
 /// How long the first success may take before a note says why the instance is not listed.
 const NOTE_AFTER: Duration = Duration::from_secs(10);
+
+/// What the check has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Health {
+    /// The first check has not ended yet.
+    Unknown,
+    Passing,
+    /// It has not passed yet, or has failed too often in a row. The cause is that of the change.
+    Failing(String),
+}
 
 /// The check of one instance.
 #[derive(Debug)]
@@ -46,8 +56,8 @@ impl Check {
         }))
     }
 
-    /// Checks without an end. Publishes each change of the state in `is_ready`, and prints its cause.
-    pub(super) async fn run(&self, instance: &str, is_ready: &watch::Sender<bool>) -> Infallible {
+    /// Checks without an end. Publishes each change of the state in `health`, and prints its cause.
+    pub(super) async fn run(&self, instance: &str, health: &watch::Sender<Health>) -> Infallible {
         // It is `None` from the first success on.
         let first_failure = RefCell::new(Some("it has had no answer yet".to_owned()));
         let note_delay = async {
@@ -59,37 +69,41 @@ impl Check {
                 ));
             }
         };
-        tokio::join!(self.repeat(instance, is_ready, &first_failure), note_delay).0
+        tokio::join!(self.repeat(instance, health, &first_failure), note_delay).0
     }
 
     async fn repeat(
         &self,
         instance: &str,
-        is_ready: &watch::Sender<bool>,
+        health: &watch::Sender<Health>,
         first_failure: &RefCell<Option<String>>,
     ) -> Infallible {
         let mut failures = 0_u32;
         loop {
             let began = Instant::now();
-            let was_ready = *is_ready.borrow();
+            let was_ready = *health.borrow() == Health::Passing;
+            let is_first = *health.borrow() == Health::Unknown;
             match self.probe.ask().await {
                 Ok(cause) => {
                     failures = 0;
                     first_failure.take();
                     if !was_ready {
                         note(&format!(
-                            "the check passes, so `{instance}` is being listed: {cause}"
+                            "the check passes, so `{instance}` is listed unless it is drained: {cause}"
                         ));
-                        is_ready.send_replace(true);
+                        health.send_replace(Health::Passing);
                     }
                 }
                 Err(cause) => {
                     failures = failures.saturating_add(1);
                     if was_ready && failures >= FAILURES_MAX {
                         note(&format!(
-                            "the check has failed {failures} times in a row, so `{instance}` is being deregistered: {cause}"
+                            "the check has failed {failures} times in a row, so `{instance}` leaves the list: {cause}"
                         ));
-                        is_ready.send_replace(false);
+                        health.send_replace(Health::Failing(cause.clone()));
+                    }
+                    if is_first {
+                        health.send_replace(Health::Failing(cause.clone()));
                     }
                     if let Some(last) = first_failure.borrow_mut().as_mut() {
                         *last = cause;

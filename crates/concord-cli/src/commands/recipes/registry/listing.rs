@@ -1,15 +1,17 @@
-//! Keeps an instance listed while it is ready, and outlasts every error of the cluster.
+//! Keeps an instance listed while it is ready and not drained, and outlasts every error of the cluster.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
 use concord_http::json::lease_body;
 use concord_kv::interface::recipes::Registrar;
+use concord_kv::recipes::InstanceState;
 use concord_kv::{Error, ErrorKind};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::check::Health;
 use crate::args::RegisterArgs;
 use crate::error::CliError;
 use crate::output::{Out, note};
@@ -55,6 +57,7 @@ impl<'a> Listing<'a> {
             None => self.registrar.advance().await,
         };
         let Err(error) = attempt else {
+            self.note_change(None);
             return self.print_first();
         };
         let only_registers = self.args.command.is_empty() && self.args.check.is_none();
@@ -65,60 +68,84 @@ impl<'a> Listing<'a> {
         Ok(())
     }
 
-    /// Lists and deregisters the instance as `is_ready` says. Returns the error that ends the registration.
-    pub(super) async fn follow(&mut self, mut is_ready: watch::Receiver<bool>) -> CliError {
+    /// Keeps the instance in the state that `health` and its mark ask for. Returns the error that ends the registration.
+    pub(super) async fn follow(&mut self, mut health: watch::Receiver<Health>) -> CliError {
         loop {
-            let is_wanted = *is_ready.borrow_and_update();
+            let found = health.borrow_and_update().clone();
             let work = async {
-                if is_wanted {
-                    return self.keep().await;
+                let was_listed = self.registrar.listed().is_some();
+                match &found {
+                    // The store keeps the first cause, so it must be that of a real check.
+                    Health::Unknown => return std::future::pending().await,
+                    Health::Passing => self.registrar.set_failure(None),
+                    Health::Failing(cause) => self.registrar.set_failure(Some(cause)),
                 }
-                self.deregister().await;
-                std::future::pending().await
+                self.keep(was_listed && found != Health::Passing).await
             };
             tokio::select! {
                 biased;
                 // An end is reported, even if the check changes at the same time.
                 Err(error) = work => return error,
-                Ok(()) = is_ready.changed() => {}
+                Ok(()) = health.changed() => {}
             }
         }
     }
 
-    async fn keep(&mut self) -> Result<Infallible, CliError> {
+    /// `must_leave`: the instance fails, and may still be listed.
+    async fn keep(&mut self, mut must_leave: bool) -> Result<Infallible, CliError> {
         loop {
             let began = Instant::now();
-            let was_listed = self.registrar.listed().is_some();
-            let error = match self.registrar.advance().await {
-                Ok(()) if was_listed => {
-                    note(&format!(
-                        "`{}` has expired, so it is being listed again",
-                        self.args.instance
-                    ));
-                    self.noted = Some(Cause::Expiry);
-                    continue;
-                }
-                Ok(()) => {
-                    if self.noted.take().is_some() {
-                        note(&format!("`{}` is listed now", self.args.instance));
-                    }
-                    self.print_first()?;
-                    continue;
-                }
-                Err(error) => error,
+            let before = self.registrar.state();
+            let was_registered = before.is_some();
+            let Err(error) = self.registrar.advance().await else {
+                must_leave = false;
+                self.note_change(before);
+                self.print_first()?;
+                continue;
             };
             self.check_can_continue(&error)?;
             // A watch that has lasted for longer than a request can take was open, so this is a new failure.
-            if was_listed && began.elapsed() > self.args.client.timeout {
+            if was_registered && !must_leave && began.elapsed() > self.args.client.timeout {
                 self.noted = None;
             }
-            if !was_listed {
+            if must_leave {
+                self.note_failure("deregister", &error);
+            } else if !was_registered {
                 self.note_failure("register", &error);
             } else if !self.registrar.is_transient(&error) {
                 // An outage does not unlist the instance, and has a note of its own if it lasts.
                 self.note_failure("keep the registration of", &error);
             }
             self.pause_after(&error).await;
+        }
+    }
+
+    /// Explains the changes that the check has not caused.
+    fn note_change(&mut self, before: Option<InstanceState>) {
+        let instance = &self.args.instance;
+        let Some(state) = self.registrar.state() else {
+            if before.is_some() {
+                note(&format!(
+                    "`{instance}` has expired, so it is being registered again"
+                ));
+                self.noted = Some(Cause::Expiry);
+            }
+            return;
+        };
+        let had_problem = self.noted.take().is_some();
+        let was_drained = before == Some(InstanceState::Drained);
+        if state == InstanceState::Serving && (had_problem || was_drained) {
+            note(&format!("`{instance}` is listed now"));
+        }
+        if state == InstanceState::Failing && was_drained {
+            note(&format!("`{instance}` is no longer drained, but its check fails"));
+        }
+        if state == InstanceState::Drained && !was_drained {
+            let reason = self.registrar.drain_reason().filter(|reason| !reason.is_empty());
+            let reason = reason.unwrap_or("no reason was given");
+            note(&format!(
+                "`{instance}` is drained, so it is not listed until `registry undrain`: {reason}"
+            ));
         }
     }
 

@@ -1,7 +1,7 @@
 //! `concord registry register`: runs a command, its check and its listing side by side.
 //!
 //! ```text
-//!   supervisor ── the command has started ──▶ check ── is ready ──▶ listing
+//!   supervisor ── the command has started ──▶ check ─── health ───▶ listing
 //!       ▲     └── the command ends ───────────────────────────────▶   │
 //!       └──────── removed or replaced, deregistered ──────────────────┘
 //! ```
@@ -18,7 +18,7 @@ use concord_kv::Concord;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use super::check::Check;
+use super::check::{Check, Health};
 use super::listing::Listing;
 use crate::args::RegisterArgs;
 use crate::commands::recipes::supervisor::{Holding, Loss, Supervisor};
@@ -147,7 +147,7 @@ async fn beside_command(
 
 /// Keeps the instance listed, with a check only while that passes. Returns the error that ends the registration.
 async fn follow(args: &RegisterArgs, listing: &mut Listing<'_>, check: Option<&Check>) -> CliError {
-    let (sender, is_ready) = watch::channel(check.is_none());
+    let (sender, health) = watch::channel(check.map_or(Health::Passing, |_| Health::Unknown));
     let checks = async {
         match check {
             Some(check) => check.run(&args.instance, &sender).await,
@@ -157,7 +157,7 @@ async fn follow(args: &RegisterArgs, listing: &mut Listing<'_>, check: Option<&C
     tokio::select! {
         biased;
         // The checks never end.
-        error = listing.follow(is_ready) => error,
+        error = listing.follow(health) => error,
         never = checks => match never {},
     }
 }
