@@ -20,7 +20,7 @@ import urllib.request
 
 from checked_load import call, wait
 
-PAGE = pathlib.Path(__file__).parents[1] / "docs/guide/discovery-other-languages.md"
+PAGE = pathlib.Path(__file__).parents[1] / "docs/guide/discovery-deploy.md"
 NGINX = """daemon off;
 pid nginx.pid;
 events {}
@@ -72,8 +72,9 @@ class Site:
         """Returns the one example of the manual with this text, with the test's addresses and directory."""
         blocks = re.findall(r"^```\w+\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)
         [text] = [block for block in blocks if containing in block]
-        text = text.replace("127.0.0.1:4000", self.node).replace("127.0.0.1:8000", self.proxy)
-        return text.replace("/etc/nginx", str(self.work))
+        text = text.replace("127.0.0.1:4000", self.node).replace("listen 80;", f"listen {self.proxy};")
+        text = text.replace("127.0.0.1:8001", f"127.0.0.1:{free_port()}").replace("/usr/local/bin/", "")
+        return text.replace("/etc/nginx", str(self.work)).replace("/etc/web", str(self.work))
 
     def start(self, name, script, directory="."):
         with open(self.work / f"{name}.log", "a") as log:
@@ -94,9 +95,11 @@ class Site:
         (self.work / "nginx.conf").write_text(NGINX % self.example("upstream web"))
         self.start("nginx", "nginx")
 
-    def start_pipeline(self):
-        (self.work / "follow.py").write_text(self.example("import ipaddress"))
-        self.start("pipeline", self.example("registry watch"))
+    def start_mirror(self):
+        """Runs the command of the unit, without a token."""
+        (self.work / "upstreams.py").write_text(self.example("import ipaddress"))
+        [command] = re.findall(r"^ExecStart=(.*)", self.example("concord mirror").replace("\\\n", ""), re.MULTILINE)
+        self.start("mirror", re.sub(r"--token-file \S+", "", command))
 
     def start_prometheus(self):
         (self.work / "prometheus.yml").write_text("global: {scrape_interval: 1s}\n" + self.example("scrape_configs"))
@@ -111,7 +114,7 @@ class Site:
         port = self.ports[name] = free_port()
         address = f"127.0.0.1:{port}"
         value = json.dumps({"address": address, "labels": labels}) if labels else address
-        command = self.example("registry register").replace("8080", str(port))
+        command = self.example("http.server").replace("8080", str(port))
         self.start(name, "exec " + command.replace(f" b {address} ", f" {instance} '{value}' "), name)
 
     def targets(self):
@@ -190,12 +193,12 @@ def check_instances(site):
 
 
 def check_restarts(site):
-    site.kill("pipeline")
+    site.kill("mirror")
     site.start_instance("fourth", "c")
     wait("the instance is listed", lambda: len(call(site.node, "GET", "/services/web")["instances"]) == 2)
     site.expect_nginx(["third"])
-    site.start_pipeline()
-    site.expect("the pipeline is killed and started", b="third", c="fourth")
+    site.start_mirror()
+    site.expect("the mirror is killed and started", b="third", c="fourth")
 
     site.kill("node")
     site.kill("nginx")
@@ -223,7 +226,7 @@ def main():
         check_curl(site)
         site.start_nginx()
         wait("nginx starts without a list", lambda: get(f"http://{site.proxy}/")[0] == 502)
-        site.start_pipeline()
+        site.start_mirror()
         site.expect_nginx([])
         check_values_that_nginx_rejects(site)
         site.start_prometheus()

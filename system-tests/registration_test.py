@@ -21,7 +21,7 @@ import time
 
 from checked_load import call, wait
 from discovery_test import NGINX, Site, free_port, get
-from systemctl import Unit, send
+from systemctl import Unit, family_of, living_processes, send
 
 TESTS = pathlib.Path(__file__).resolve().parent
 PAGE = TESTS.parent / "docs/guide/discovery-deploy.md"
@@ -38,6 +38,15 @@ pathlib.Path("loaded").touch()
 def app(environ, start_response):
     start_response("200 OK", [("Content-Type", "text/plain")])
     return [b"{text}"]
+"""
+COUNTING = """import pathlib
+
+def app(environ, start_response):
+    if environ["PATH_INFO"] != "/health":
+        with open("requests", "a") as requests:
+            requests.write(".")
+    start_response("503 Service Unavailable" if pathlib.Path("sick").exists() else "200 OK", [])
+    return [pathlib.Path.cwd().name.encode()]
 """
 REDIRECTING = """import pathlib
 
@@ -104,10 +113,10 @@ class Deployment(Site):
         files = {
             "bin/systemctl": f'#!/bin/sh\nexec {sys.executable} {TESTS}/systemctl.py {self.work} "$@"\n',
             "environment": self.block("CONCORD_ENDPOINTS="),
-            "web@.service": self.block("registry register"),
-            "web-upstreams.service": self.block("registry watch"),
+            "web@.service": self.block("ExecReload"),
+            "web-upstreams.service": self.block("concord mirror"),
             "deploy.sh": self.block("Usage: deploy.sh"),
-            "follow.py": self.example("import ipaddress"),
+            "upstreams.py": self.block("import ipaddress"),
             "nginx.conf": NGINX % self.block("upstream web"),
         }
         for name, text in files.items():
@@ -164,6 +173,39 @@ class Deployment(Site):
         answer = json.loads(self.run(f"concord registry list {service} --output json"))
         return {one["value"]: one["token"] for one in answer["instances"]}
 
+    def operate(self, containing, port):
+        """Runs an example of the maintenance for an instance, with the operator's token."""
+        script = self.block(containing).replace("host-7-8081", f"host-{port}").replace("8081", str(port))
+        return self.run(f"unset CONCORD_TOKEN; export CONCORD_TOKEN_FILE=operator-token\n{script}")
+
+    def status(self, port):
+        answer = json.loads(self.run("concord registry list web --states --output json"))
+        return next(one for one in answer["instances"] if one["instance"] == f"host-{port}")
+
+    def requests_of(self, port):
+        return (self.work / f"{port}/requests").stat().st_size
+
+    def kill_leader(self):
+        """Returns its number."""
+
+        def leads(node):
+            status = call(node, "GET", "/status", token=self.variables["CONCORD_TOKEN"])
+            return status and status["role"] == "leader"
+
+        [leader] = wait("a node leads", lambda: [number for number, node in enumerate(self.nodes) if leads(node)])
+        self.kill(f"node-{leader}")
+        return leader
+
+    @contextlib.contextmanager
+    def reloading(self, *ports):
+        """Waits after the block until nginx has these instances, and no worker with the former list."""
+        processes = family_of(self.processes["nginx"].pid)
+        workers = {pid for pid in processes if b"nginx: worker" in pathlib.Path(f"/proc/{pid}/cmdline").read_bytes()}
+        assert workers, "nginx has no worker"
+        yield
+        self.expect_upstreams(*ports)
+        wait("nginx's former workers have ended", lambda: workers.isdisjoint(living_processes()))
+
     def expect_answers(self, *texts):
         answers = {(200, text) for text in texts}
         wait(f"nginx serves {texts}", lambda: {get(f"http://{self.proxy}/") for _ in range(12)} == answers)
@@ -186,7 +228,7 @@ class Deployment(Site):
             client.start()
         try:
             wait("the first request has its answer", lambda: statuses)
-            yield
+            yield statuses
         finally:
             stopped.set()
             for client in clients:
@@ -258,6 +300,72 @@ def check_rotation(site):
         site.run("mv token.new token")
 
 
+def expect_no_requests(site, statuses, port, count):
+    """Lets the clients send 100 further requests, after which the instance must still have had `count`."""
+    sent = len(statuses)
+    wait("the clients send further requests", lambda: len(statuses) > sent + 100)
+    assert site.requests_of(port) == count, f"the instance at {port} has got a request"
+
+
+def maintain(site, statuses, port, others):
+    unit = site.unit(f"web@{port}")
+    main = unit.processes()[0]
+    with site.reloading(*others):
+        site.operate("registry drain", port)
+        assert f"127.0.0.1:{port}" not in site.listed()
+    count = site.requests_of(port)
+    expect_no_requests(site, statuses, port, count)
+    assert unit.processes()[0] == main and get(f"http://127.0.0.1:{port}/health")[0] == 200, "the drain has ended it"
+
+    site.operate("systemctl restart", port)
+    assert unit.processes()[0] != main
+    wait("the server answers again", lambda: get(f"http://127.0.0.1:{port}/health")[0] == 200)
+    wait("its check passes", lambda: [site.status(port)[name] for name in ("state", "cause")] == ["drained", None])
+    assert re.search(rf"host-{port} +drained .* kernel update", site.operate("list web --states", port))
+    expect_no_requests(site, statuses, port, count)
+
+    with site.reloading(port, *others):
+        site.operate("registry undrain", port)
+    wait("it gets requests again", lambda: site.requests_of(port) > count)
+
+
+def sicken(site, statuses, port, others):
+    with site.reloading(*others):
+        (site.work / f"{port}/sick").touch()
+        leader = site.kill_leader()
+    status = site.status(port)
+    assert status["state"] == "failing" and "status 503" in status["cause"] and status["since"], status
+    assert re.search(r"^ *web +2 +1 +0 +0$", site.run("concord registry list"), re.MULTILINE)
+    expect_no_requests(site, statuses, port, site.requests_of(port))
+    site.start_nodes([leader])
+    with site.reloading(port, *others):
+        (site.work / f"{port}/sick").unlink()
+
+
+def check_maintenance(site):
+    ports = [free_port() for _ in range(3)]
+    for port in ports:
+        site.install_release(port, "")
+        (site.work / f"{port}/app.py").write_text(COUNTING)
+    units = " ".join(f"web@{port}" for port in ports)
+    site.run(f"systemctl enable --now {units}")
+    site.expect_upstreams(site.port, *ports)
+    with site.reloading(*ports):
+        site.run(f"systemctl disable --now web@{site.port}")
+    site.expect_answers(*map(str, ports))
+    first, second, third = ports
+    with site.steady_requests() as statuses:
+        maintain(site, statuses, first, [second, third])
+        leader = site.kill_leader()
+        maintain(site, statuses, second, [first, third])
+        site.start_nodes([leader])
+        sicken(site, statuses, first, [second, third])
+        maintain(site, statuses, third, [first, second])
+    site.run(f"systemctl enable --now web@{site.port}; systemctl disable --now {units}")
+    site.expect_upstreams(site.port)
+    wait("nginx serves again", lambda: get(f"http://{site.proxy}/")[0] == 200)
+
+
 def check_outage(site):
     port = free_port()
     site.install_release(port, "late")
@@ -267,6 +375,7 @@ def check_outage(site):
         end = time.monotonic() + OUTAGE_S
         site.run("systemctl disable --now web-upstreams")
         (site.work / "web-servers.conf").rename(site.work / "former-servers")
+        (site.work / "instances.json").unlink()
         site.run(f"systemctl enable --now web-upstreams web@{port}")
         site.expect_upstreams(site.port)
         wait("a server starts without a quorum", lambda: get(f"http://127.0.0.1:{port}/") == (200, "late"))
@@ -321,6 +430,7 @@ STEPS = {
     "broken-deploy": check_broken_deploy,
     "redirecting-deploy": check_redirecting_deploy,
     "rotation": check_rotation,
+    "maintenance": check_maintenance,
     "outage": check_outage,
     "pause": check_pause,
     "celery": check_celery,
