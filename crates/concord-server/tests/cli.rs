@@ -11,6 +11,8 @@ mod contexts;
 mod delivery;
 #[cfg(target_os = "linux")]
 mod directory;
+#[cfg(target_os = "linux")]
+mod drains;
 mod encryption;
 #[cfg(feature = "etcd")]
 mod etcd_check;

@@ -81,6 +81,16 @@ impl Service {
     }
 }
 
+/// Waits until the only instance is shown as failing, and returns it.
+async fn failing(node: &Node) -> Value {
+    eventually("it fails", async || {
+        let states = shown(node, "services/web?states=true").await;
+        let one = states.pointer("/instances/0")?;
+        (one.get("state")? == "failing").then(|| one.clone())
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_instance_is_listed_from_a_success_to_three_failures_in_a_row() {
     let cluster = Cluster::start(1).await;
@@ -90,7 +100,11 @@ async fn an_instance_is_listed_from_a_success_to_three_failures_in_a_row() {
     assert_eq!(command.line(), "in");
     service.answer(&[503, 400, 304, 503]).await;
     assert_eq!(instances(node).await, NONE);
-    assert_eq!(shown(node, "leases").await["leases"], serde_json::json!([]));
+    let starting = failing(node).await;
+    assert!(
+        starting["cause"].as_str().unwrap().contains("status 503"),
+        "{starting}"
+    );
 
     service.answer(&[204]).await;
     let first = listed(node).await;
@@ -113,6 +127,9 @@ async fn an_instance_is_listed_from_a_success_to_three_failures_in_a_row() {
         note.contains("3 times in a row") && note.contains("status 404"),
         "{note}"
     );
+    let sick = failing(node).await;
+    assert!(sick["cause"].as_str().unwrap().contains("status 404"), "{sick}");
+    assert!(sick["since"].as_u64() > starting["since"].as_u64());
     assert_runs(&mut command);
     service.answer(&[200]).await;
     assert!(listed(node).await["token"].as_u64() > first["token"].as_u64());

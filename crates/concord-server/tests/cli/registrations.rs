@@ -378,7 +378,7 @@ async fn the_key_in_an_older_copy_is_a_replacement_only_if_it_lasts() {
 /// Starts a node with the tenant `acme`, whose token `web` is in the member's file.
 async fn site_with_tenant() -> Site {
     let site = Site::start().await;
-    site.as_root(&["tenant", "create", "acme", "--max-keys", "1"]);
+    site.as_root(&["tenant", "create", "acme", "--max-keys", "2"]);
     let secret = site.as_root(&["token", "create", "--name", "web", "--role", "tenant_acme"]);
     std::fs::write(&site.member, secret).unwrap();
     site

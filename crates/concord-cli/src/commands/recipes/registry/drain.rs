@@ -41,7 +41,7 @@ fn with_option(error: Error) -> CliError {
     }
     CliError::Stopped {
         error: Box::new(error.into()),
-        hint: "the option for that is --allow-last".to_owned(),
+        hint: "the option is --allow-last".to_owned(),
     }
 }
 
