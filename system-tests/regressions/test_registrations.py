@@ -189,14 +189,15 @@ def test_a_registered_command_outlasts_the_rotation_of_its_token(secured, serve,
 
 
 def test_a_registered_command_outlasts_a_spent_quota(node, remote, serve):
-    concord("--endpoints", node.url, "tenant", "create", "shop", "--max-keys", "1")
+    concord("--endpoints", node.url, "tenant", "create", "shop", "--max-keys", "2")
     server = serve(node.url, service="shop#web")
     wait_for(lambda: listed(node, "shop#web"))
     with frozen(server.pid):
         wait_for(lambda: listed(node, "shop#web") == {})
-        remote.put("shop:filler", 1)
+        remote.put_many({"shop:filler": 1, "shop:other": 1})
     wait_for(lambda: "quota" in server.notes())
     remote.delete("shop:filler")
+    remote.delete("shop:other")
     server.wait_for(lambda: listed(node, "shop#web"))
     server.finish()
 
