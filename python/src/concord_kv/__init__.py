@@ -10,17 +10,15 @@ from ._blocking import (
     Job,
     Lock,
     Mirror,
-    Observation,
     Queue,
     RateLimiter,
-    Registration,
-    Registry,
     Transaction,
     Watch,
     connect,
     from_env,
     open,
 )
+from ._blocking_registry import Observation, Registration, Registry
 from ._errors import (
     Busy,
     Compacted,
@@ -38,15 +36,18 @@ from ._errors import (
 from ._names import escape_name
 from ._results import (
     Decision,
+    DrainMark,
     Enqueued,
     Event,
     Instance,
+    InstanceStatus,
     JobInfo,
     Listing,
     QueueStatus,
     Record,
     Records,
     ScheduleInfo,
+    ServiceSummary,
     Snapshot,
 )
 
@@ -56,6 +57,7 @@ __all__ = [
     "Concord",
     "ConditionFailed",
     "Decision",
+    "DrainMark",
     "Election",
     "Enqueued",
     "Error",
@@ -63,6 +65,7 @@ __all__ = [
     "GiveUp",
     "Guard",
     "Instance",
+    "InstanceStatus",
     "Job",
     "JobInfo",
     "Listing",
@@ -81,6 +84,7 @@ __all__ = [
     "Registration",
     "Registry",
     "ScheduleInfo",
+    "ServiceSummary",
     "Snapshot",
     "Transaction",
     "Unavailable",
