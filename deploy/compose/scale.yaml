@@ -18,7 +18,7 @@
 # creates new, empty volumes. compose.yaml has named volumes for three nodes.
 #
 # The cluster loses its quorum if you scale below three, or if `up` removes stopped containers that vote. So after
-# `stop`, give `up` the same `--scale` as before. If the quorum is lost, see docs/operations/outage.md, and run:
+# `stop`, give `up` the same `--scale` as before. If the quorum is lost, see docs/operations/lost-quorum.md, and run:
 #
 #   docker compose -f deploy/compose/scale.yaml exec node concord --token-file /run/secrets/root-token cluster recover
 #

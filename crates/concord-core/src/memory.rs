@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Apply never reads the plan. A node reports one figure of it through the log: its capacity. Not here: finding out how
-//! much memory a node has, and keeping to the budgets. `docs/reference/memory-budgets.md` shows the figures.
+//! much memory a node has, and keeping to the budgets. `docs/internals/memory-budgets.md` shows the figures.
 
 use crate::limits::STORE_BYTES_MIN;
 
@@ -214,7 +214,7 @@ mod tests {
         }
     }
 
-    /// `docs/reference/memory-budgets.md` has these figures.
+    /// `docs/internals/memory-budgets.md` has these figures.
     #[test]
     fn the_capacity_is_about_half_of_the_memory() {
         for (memory, figures) in [

@@ -2,7 +2,7 @@
 //!
 //! `room` is the budget for the requests, answers and watches of clients. `budget` is the one for work that grows with the
 //! data, such as large writes and old views. `threads` bounds the threads of requests. `files` bounds a data directory in
-//! memory. `docs/reference/memory-budgets.md` explains them all.
+//! memory. `docs/internals/memory-budgets.md` explains them all.
 //!
 //! Smaller buffers have fixed bounds:
 //!

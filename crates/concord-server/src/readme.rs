@@ -25,7 +25,6 @@
 #![doc = include_str!("../../../docs/guide/tables.md")]
 #![doc = include_str!("../../../docs/guide/testing.md")]
 #![doc = include_str!("../../../docs/guide/undo.md")]
-#![doc = include_str!("../../../docs/operations/voters.md")]
 
 #[cfg(test)]
 mod tests {

@@ -78,7 +78,7 @@ fn every_line_has_a_sabotage_and_a_row_in_the_manual() {
     // The command adds the last one.
     let lines: BTreeSet<&str> = HealthFinding::checks().chain(["endpoints"]).collect();
     assert_eq!(lines, SABOTAGED.iter().copied().collect());
-    let manual = include_str!("../../../docs/operations/health.md");
+    let manual = include_str!("../../../docs/reference/health-checks.md");
     for line in lines {
         assert!(manual.contains(&format!("\n| `{line}`")), "{line}");
     }

@@ -135,7 +135,7 @@ async fn replace(cluster: &mut Cluster, dead: u64, new: u64) {
     cluster.nodes.remove(gone);
 }
 
-/// The majority is lost for good: docs/operations/backup.md, "When the quorum is lost for good".
+/// The majority is lost for good: docs/operations/lost-quorum.md.
 async fn recover(cluster: &mut Cluster, survivor: u64) {
     let lost: Vec<u64> = cluster
         .nodes

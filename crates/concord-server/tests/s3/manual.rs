@@ -139,9 +139,16 @@ impl Scene {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_command_of_the_pages_for_a_bad_day_works() {
     let scene = Scene::new().await;
-    for page in ["archive.md", "backup.md", "outage.md"] {
+    for page in [
+        "archive.md",
+        "backup.md",
+        "damaged-data.md",
+        "lost-quorum.md",
+        "two-clusters.md",
+        "outage.md",
+    ] {
         let all = examples(page);
-        assert!(all.len() >= 4, "{page}: {all:?}");
+        assert!(all.len() >= 3, "{page}: {all:?}");
         for (example, comment) in all {
             let (code, output) = scene.run(&example).await;
             let is_expected = match example.as_str() {

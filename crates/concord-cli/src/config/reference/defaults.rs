@@ -96,7 +96,7 @@ const DESCRIBED: &[(&str, &str)] = &[
     ("cluster.close_timeout", "`\"5m\"`"),
     ("cluster.name", "none: every node with the secret may join"),
     ("cluster.remove_dead_after",
-        "none: no voter is removed, and other members are forgotten after [fixed times](../operations/voters.md)"),
+        "none: no voter is removed, and other members are forgotten after [fixed times](../operations/members.md#forgotten-members)"),
 ];
 
 /// The defaults that differ in the profile `prod`.

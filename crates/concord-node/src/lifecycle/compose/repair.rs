@@ -134,15 +134,13 @@ async fn with_loss(
     // The error names the damage even if the rest of the directory cannot be read.
     if let Ok(Ok(loss)) = blocking(around, move || offline::loss::<Store>(&root, disk)).await {
         let remedy = match (may_be_only_copy, loss.intact) {
-            (false, _) => {
-                "The other members may have all data: see docs/operations/members.md, \"Damaged data\""
-            }
+            (false, _) => "The other members may have all data: see docs/operations/damaged-data.md",
             (true, Some(_)) => {
                 "If this is the only node, restore a backup, or keep the intact data with `concord recover \
-                 --force-new-cluster --up-to-damage`. Otherwise see docs/operations/members.md, \"Damaged data\""
+                 --force-new-cluster --up-to-damage`. Otherwise see docs/operations/damaged-data.md"
             }
             (true, None) => {
-                "If this is the only node, restore a backup. Otherwise see docs/operations/members.md, \"Damaged data\""
+                "If this is the only node, restore a backup. Otherwise see docs/operations/damaged-data.md"
             }
         };
         *text = format!("{text}. In this directory, {loss}. {remedy}");

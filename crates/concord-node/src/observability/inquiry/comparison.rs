@@ -181,7 +181,7 @@ async fn compare(node: &LocalNode, own: StateChecksum) -> bool {
     if majority.is_some() && majority != own.value && !status.changing_members {
         let reason = format!(
             "the state in {} differs from that of most voters at log entry {index}. This node must not serve it, and \
-             keeps its files: see docs/operations/comparison.md",
+             keeps its files: see docs/operations/damaged-data.md, \"Members with different data\"",
             node.running().data_dir().display()
         );
         raft.reject_state(reason).await;

@@ -144,7 +144,7 @@ impl CopyDetector {
             "the cluster has lost committed entries: {} has entry {} of term {}, which is applied here, but the log of \
              the leader, node {}, has entry {} of term {}. Probably a member came back with an older copy of its data \
              directory. This node stopped and changed nothing, so its data directory still has the lost writes: see \
-             \"When a data directory went back\" in docs/operations/backup.md",
+             \"When a data directory went back\" in docs/operations/damaged-data.md",
             self.log.display(),
             own.index,
             own.leader_id.term,
@@ -178,7 +178,7 @@ impl CopyDetector {
         let reason = format!(
             "this data directory is an older copy: this node had acknowledged entry {} of term {} to the leader, node \
              {leader}, and {} lacks it. A node that has lost entries or votes must not take part with this directory: \
-             see \"When a data directory went back\" in docs/operations/backup.md",
+             see \"When a data directory went back\" in docs/operations/damaged-data.md",
             entry.index,
             entry.leader_id.term,
             self.log.display(),

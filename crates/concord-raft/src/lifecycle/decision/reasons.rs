@@ -101,7 +101,7 @@ pub(super) fn returning(address: &str, node: &Profile) -> String {
 fn former_data(folder: &str) -> String {
     format!(
         "{folder}. If no other copy is left, continue from it: see \"Continue from the folder damaged\" in \
-         docs/operations/outage.md"
+         docs/operations/lost-quorum.md"
     )
 }
 
@@ -131,16 +131,16 @@ pub(super) const fn how_to_choose(rules: &StartRules) -> &'static str {
     if rules.from_archive {
         "Keep the data directories of both, and see \"Two histories\" in docs/operations/without-disks.md"
     } else if rules.members_only {
-        "Keep the data directories of both, and see \"Two clusters under etcd\" in docs/operations/outage.md"
+        "Keep the data directories of both, and see \"Two clusters under etcd\" in docs/operations/two-clusters.md"
     } else {
-        "Run `concord cluster choose`: see \"Two clusters\" in docs/operations/outage.md"
+        "Run `concord cluster choose`: see docs/operations/two-clusters.md"
     }
 }
 
 pub(super) fn outdated(later: &Seat) -> String {
     format!(
         "this data directory is an older copy: node {} has since returned to the cluster with another one, at {}. See \
-         \"When a data directory went back\" in docs/operations/backup.md",
+         \"When a data directory went back\" in docs/operations/damaged-data.md",
         later.node_id, later.peer.address
     )
 }
@@ -205,8 +205,8 @@ pub(super) fn given_up(chosen: u128) -> String {
 pub(super) fn has_more_than(chosen: u128) -> String {
     format!(
         "an operator has put cluster {chosen:032x} in the place of the cluster of this node, but this node may have writes \
-         that it lacks. This node keeps its files and serves no client. Run `concord cluster choose`: see \"Two clusters\" in \
-         docs/operations/outage.md"
+         that it lacks. This node keeps its files and serves no client. Run `concord cluster choose`: see \
+         docs/operations/two-clusters.md"
     )
 }
 

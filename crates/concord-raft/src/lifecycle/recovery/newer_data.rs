@@ -71,7 +71,7 @@ pub(super) async fn find<M: Machine>(
                 node.address
             );
             let remedy = "stop all nodes, and run `concord recover --data-dir DIR --force-new-cluster` on the directory of \
-                          that replica: see \"Recover a stopped node\" in docs/operations/outage.md"
+                          that replica: see \"Recover a stopped node\" in docs/operations/lost-quorum.md"
                 .to_owned();
             found.insert(end.index, NewerData { finding, remedy });
         }

@@ -33,9 +33,11 @@ async fn revision_of_put(node: &Node, words: &[&str]) -> u64 {
         .unwrap()
 }
 
-/// Returns the commands in a section of the page on outages, and the number of its steps.
-fn manual(heading: &str) -> (Vec<String>, usize) {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/outage.md");
+/// Returns the commands in a section of a page for operators, and the number of its steps.
+fn manual(page: &str, heading: &str) -> (Vec<String>, usize) {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../docs/operations")
+        .join(page);
     let page = std::fs::read_to_string(page).unwrap();
     let section = page.split_once(&format!("# {heading}\n")).unwrap().1;
     let section = section.split("\n#").next().unwrap();
@@ -146,7 +148,7 @@ async fn the_steps_of_the_manual_keep_the_cluster_with_the_lower_revision() {
             "{health}"
         );
     }
-    let (commands, steps) = manual("Two clusters");
+    let (commands, steps) = manual("two-clusters.md", "Choose a cluster");
     let [show, choose, check] = commands.as_slice() else {
         panic!("{commands:?}");
     };
@@ -249,8 +251,8 @@ async fn neither_expiry_nor_a_restart_nor_an_outage_of_the_other_cluster_ends_a_
         ("./export", restored.to_str().unwrap()),
     ];
     let (backup, export) = (
-        manual("Save the data of a node").0,
-        manual("Export the data of a node").0,
+        manual("outage.md", "Save the data of a node").0,
+        manual("outage.md", "Export the data of a node").0,
     );
     for example in [&backup[0], &export[0]] {
         succeeded(run_example(site.node(5), example, &words)).unwrap();
@@ -403,7 +405,7 @@ async fn a_recovery_names_the_copy_in_the_folder_damaged() {
     site.0.node(4).kill();
     let directory = site.node(5).data_dir().to_str().unwrap();
     std::fs::rename(site.node(4).data_dir().join("damaged"), directory).unwrap();
-    for example in manual("Continue from the folder damaged").0 {
+    for example in manual("lost-quorum.md", "Continue from the folder damaged").0 {
         succeeded(run_example(site.node(5), &example, &[("./saved", directory)])).unwrap();
     }
     site.start(&[5]);

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::process::{Cluster, concord, retry, succeeded};
 
-const TUTORIAL: &str = include_str!("../../../../../docs/operations/first-cluster.md");
+const TUTORIAL: &str = include_str!("../../../../../docs/operations/cluster.md");
 const UNIT: &str = include_str!("../../../../../deploy/systemd/concord.service");
 const SETTINGS: &str = include_str!("../../../../../deploy/concord.toml");
 const COMPOSE: &str = include_str!("../../../../../deploy/compose/compose.yaml");
@@ -21,7 +21,7 @@ const SECRET: &[u8] = b"a secret of the shipped deployments";
 /// The source of the settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    /// The commands for three machines in "A first cluster".
+    /// The commands for three machines in "Run a cluster".
     Tutorial,
     Systemd,
     Compose,

@@ -1,5 +1,5 @@
 //! Bytes rot on the disks of a minority of the voters, or whole disks are lost. The simulated operator does what
-//! `docs/operations/members.md` says under "Damaged data": start the node again, with the same id.
+//! `docs/operations/damaged-data.md` says: start the node again, with the same id.
 //!
 //! The log cannot show damage to what it wrote last (`docs/internals/reliability.md`), so these sectors stay intact. For them, the
 //! fault "older copy" shows that the leader remembers what a member had.

@@ -194,7 +194,7 @@ enum Answer {
 
 type Evaluate = fn(&Cluster, &mut Check);
 
-/// Each check has a sabotage in the test `health` of `concord-server`, and a row in `docs/operations/health.md`.
+/// Each check has a sabotage in the test `health` of `concord-server`, and a row in `docs/reference/health-checks.md`.
 const CHECKS: [(&str, &[Answer], Evaluate); 23] = [
     ("quorum", &[], Cluster::quorum),
     ("clusters", &[Answer::OtherClusters], Cluster::clusters),

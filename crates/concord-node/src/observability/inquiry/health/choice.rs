@@ -10,9 +10,9 @@ use super::{ANSWER_TIMEOUT, Occasion};
 use crate::lifecycle::local::LocalNode;
 
 const FINISH: &str = "repeat `concord cluster choose`, which finishes it. No timer and no restart does: see \"An interrupted \
-                      choice\" in docs/operations/outage.md";
+                      choice\" in docs/operations/two-clusters.md";
 const EXPORT: &str = "export its data if you need it, and then delete the folder: see \"What the choice does\" in \
-                      docs/operations/outage.md";
+                      docs/operations/two-clusters.md";
 
 /// The answer of one member.
 #[derive(Clone, Debug)]

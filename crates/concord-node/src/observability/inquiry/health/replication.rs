@@ -323,7 +323,7 @@ impl Cluster {
             ),
             None => (
                 "other members, and no state has a majority",
-                "stop the clients, and choose the right state: see docs/operations/comparison.md",
+                "stop the clients, and choose the right state: see docs/operations/damaged-data.md, \"No state has a majority\"",
             ),
         };
         let differing = found.differing();

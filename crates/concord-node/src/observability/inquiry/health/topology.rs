@@ -10,7 +10,7 @@ use super::checks::{Check, Cluster};
 use crate::lifecycle::local::LocalNode;
 
 const CHOOSE: &str = "compare their data, and keep one with `concord cluster choose`. The one that serves need not be the \
-                      right one: see \"Two clusters\" in docs/operations/outage.md";
+                      right one: see docs/operations/two-clusters.md";
 
 /// Another cluster that a member has found.
 #[derive(Clone, Debug)]

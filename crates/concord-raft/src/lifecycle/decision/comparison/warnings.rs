@@ -103,7 +103,7 @@ impl Comparison {
         let nodes = self.naming("these nodes were given up, and join without a vote", lacks_vote)?;
         Some(format!(
             "{nodes}. To remove one, stop it, and run `concord cluster remove ID`. To give it a vote, run `concord cluster \
-             promote ID`, or see \"What the choice does\" in docs/operations/outage.md"
+             promote ID`, or see \"What the choice does\" in docs/operations/two-clusters.md"
         ))
     }
 
