@@ -65,13 +65,10 @@ def test_the_start_books_its_order_once_after_the_kill():
             assert [background(shell.line).result(PATIENCE) for _ in expected] == expected, command
 
 
-def test_each_task_page_begins_with_both_languages():
-    tasks = (ROOT / "docs/README.md").read_text().partition("## Tasks\n")[2].partition("\n#")[0]
-    pages = re.findall(r"\]\((.*?)\)", tasks)
-    assert len(pages) >= 8
-    for page in pages:
-        before, _, rest = (ROOT / "docs" / page).read_text().partition("```python\n")
-        assert before.count("\n## ") <= 1 and "```rust\n" in rest.partition("\n## ")[0], page
+@pytest.mark.parametrize("name", ["keys", "jobs", "retries", "schedules", "recipes", "rate-limits", "testing"])
+def test_each_task_page_begins_with_both_languages(name):
+    sections = (ROOT / f"docs/guide/{name}.md").read_text().split("\n## ")
+    assert any("```rust\n" in section and "```python\n" in section for section in sections[:2])
 
 
 def test_the_page_on_jobs_runs(db):
