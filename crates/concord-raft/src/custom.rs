@@ -4,6 +4,14 @@
 //! A node sends a request again when its leader fails, so the log can contain it twice. [`ExactlyOnce`] keeps the
 //! sessions that recognize the second copy (I7). For deadlines, machine versions or snapshots in parts, implement
 //! [`Machine`] instead.
+//!
+//! Start a node on each machine, and form the cluster. Then write with `Node::propose` and read with `Node::read`, on
+//! any node. If `propose` returns a reply, the request was applied exactly once, even if the leader failed meanwhile.
+//! After `ProposeError::OutcomeUnknown`, it was applied at most once. Another call of `propose` is a new request.
+//!
+//! All nodes must apply a request alike, also while you deploy a new version. So deploy the code for a new kind of
+//! request everywhere before you propose one. A snapshot is built and read in memory, so a larger state needs
+//! [`Machine`].
 
 mod sessions;
 #[cfg(test)]

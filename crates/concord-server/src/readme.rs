@@ -9,6 +9,7 @@
 #![doc = include_str!("../../../docs/guide/changing-types.md")]
 #![doc = include_str!("../../../docs/guide/clients.md")]
 #![doc = include_str!("../../../docs/guide/configuration.md")]
+#![doc = include_str!("../../../docs/guide/deployments.md")]
 #![doc = include_str!("../../../docs/guide/discovery.md")]
 #![doc = include_str!("../../../docs/guide/embedding.md")]
 #![doc = include_str!("../../../docs/guide/jobs.md")]
