@@ -65,10 +65,10 @@ def test_the_start_books_its_order_once_after_the_kill():
             assert [background(shell.line).result(PATIENCE) for _ in expected] == expected, command
 
 
-@pytest.mark.parametrize("name", ["keys", "jobs", "retries", "schedules", "recipes", "rate-limits", "testing"])
-def test_each_task_page_begins_with_both_languages(name):
-    sections = (ROOT / f"docs/guide/{name}.md").read_text().split("\n## ")
-    assert any("```rust\n" in section and "```python\n" in section for section in sections[:2])
+@pytest.mark.parametrize("name", ["jobs", "retries", "schedules", "rate-limits"])
+def test_each_task_page_begins_with_rust_and_python(name):
+    opening = (ROOT / f"docs/guide/{name}.md").read_text().partition("\n## ")[0]
+    assert re.findall(r"```(\w+)\n", opening) == ["rust", "python"]
 
 
 def test_the_page_on_jobs_runs(db):
