@@ -8,6 +8,7 @@
 #![doc = include_str!("../../../docs/guide/changing-types.md")]
 #![doc = include_str!("../../../docs/guide/clients.md")]
 #![doc = include_str!("../../../docs/guide/configuration.md")]
+#![doc = include_str!("../../../docs/guide/deployments.md")]
 #![doc = include_str!("../../../docs/guide/discovery.md")]
 #![doc = include_str!("../../../docs/guide/embedding.md")]
 #![doc = include_str!("../../../docs/guide/jobs.md")]
@@ -26,7 +27,6 @@
 #![doc = include_str!("../../../docs/guide/undo.md")]
 #![doc = include_str!("../../../docs/guide/watches.md")]
 #![doc = include_str!("../../../docs/operations/tracing.md")]
-#![doc = include_str!("../../../docs/operations/voters.md")]
 #![doc = include_str!("../../../docs/reference/query-language.md")]
 
 #[cfg(test)]
