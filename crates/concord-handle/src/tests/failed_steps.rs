@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::link::{PATIENCE, direct, open};
 use crate::admin::settings::{ChangeCompaction, ChangeSettings};
-use crate::interface::recipes::{Kind, LockRequest, Place};
+use crate::interface::recipes::{Health, HostedRegistration, Kind, LockRequest, Place};
 use crate::jobs::hosted::{HostedOptions, HostedWorker};
 use crate::jobs::{JobState, Schedule};
 use crate::recipes::Rate;
@@ -95,6 +95,15 @@ fn locks() -> Vec<(&'static str, Case)> {
     }
 }
 
+fn serving() -> HostedRegistration {
+    HostedRegistration {
+        value: Value::text(""),
+        lease: None,
+        health: Health::Serving,
+        replaces: true,
+    }
+}
+
 fn clients() -> Vec<(&'static str, Case)> {
     cases! { run:
         "lock of a client" { run.acquire(false, None, None).await }
@@ -108,6 +117,14 @@ fn clients() -> Vec<(&'static str, Case)> {
         "instance of a client" {
             let registry = run.begin().await.registry();
             registry.register_for_client(&run.name, "a", Value::text(""), None).await
+        }
+        "instance of a client with a state" {
+            run.begin().await.registry().register_with_state(&run.name, "a", serving()).await
+        }
+        "drain" {
+            // Its client never renews, so the drain waits.
+            run.root.registry().ttl(LONG).register_with_state(&run.name, "a", serving()).await?;
+            run.begin().await.registry().drain(&run.name, "a").allow_last().await
         }
         "start a worker" { HostedWorker::start(run.begin().await, &run.name, HostedOptions::default()).await }
         "stop a worker" {

@@ -132,6 +132,10 @@ cases! {
         instances_are_found_on_every_node_for_as_long_as_they_live,
         a_replaced_instance_cannot_write_any_more,
     ]
+    recipes::drains: [
+        a_drain_outlasts_a_restart_and_ends_no_process,
+        a_failing_instance_stays_visible_and_replaces_nobody,
+    ]
     recipes::rates: [no_more_is_granted_than_allowed, permits_come_back_with_time_and_not_faster]
     administration: [
         a_token_has_the_rights_of_its_roles,

@@ -248,6 +248,30 @@ fn exchanges_of_others() -> Vec<Exchange> {
     ]
 }
 
+/// Requests about an instance with a state, in order.
+fn exchanges_of_states() -> Vec<Exchange> {
+    let instance = "/api/v1/services/{service}/instances/{instance}";
+    let drain = "/api/v1/services/{service}/instances/{instance}/drain";
+    let failing = json!({"value": "v", "state": "failing", "cause": "c"});
+    vec![
+        ("put", instance, "/services/s/instances/j", failing),
+        (
+            "put",
+            drain,
+            "/services/s/instances/j/drain",
+            json!({"reason": "r", "ttl": 60}),
+        ),
+        (
+            "get",
+            "/api/v1/services/{service}",
+            "/services/s?states=true",
+            Json::Null,
+        ),
+        ("get", "/api/v1/services", "/services?states=true", Json::Null),
+        ("delete", drain, "/services/s/instances/j/drain", Json::Null),
+    ]
+}
+
 /// Requests of administrators, and about the node, in order.
 fn exchanges_of_administrators() -> Vec<Exchange> {
     vec![
@@ -305,6 +329,7 @@ async fn requests_and_answers_fit_the_document() {
             .into_iter()
             .chain(exchanges_of_others())
             .collect::<Vec<_>>(),
+        exchanges_of_states(),
         exchanges_of_administrators(),
     ];
     for (method, path, target, body) in exchanges.into_iter().flatten() {

@@ -4,6 +4,7 @@ pub(crate) mod changes;
 mod contention;
 pub(crate) mod counted;
 mod discovery;
+pub(crate) mod drains;
 pub(crate) mod elections;
 pub(crate) mod failover;
 mod http;

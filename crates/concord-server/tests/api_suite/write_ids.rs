@@ -128,6 +128,11 @@ async fn a_retry_shares_its_lock_and_acquires_nothing_after_the_release() {
         ("POST", "locks/l", r#"{"lease":7,"wait":"1m"}"#),
         ("POST", "elections/e", r#"{"ttl":600,"value":1,"wait":"1m"}"#),
         ("PUT", "services/s/instances/i", r#"{"ttl":600,"value":1}"#),
+        (
+            "PUT",
+            "services/s/instances/j",
+            r#"{"ttl":600,"value":1,"state":"serving"}"#,
+        ),
     ] {
         let first = Sent::to(url, &format!("{method} {path} {body}")).await;
         let (again, lease) = (first.retry(url).await, first.answer["lease"].as_u64().unwrap());

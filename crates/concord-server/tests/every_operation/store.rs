@@ -86,6 +86,8 @@ impl Store {
                     .await
             }
             "services" => {
+                self.send(r#"put services/s/instances/j {"lease":8,"value":"v","state":"failing"}"#)
+                    .await;
                 self.hold(r#"put services/s/instances/i {"lease":8,"value":"v"}"#)
                     .await
             }

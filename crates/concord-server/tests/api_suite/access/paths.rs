@@ -26,7 +26,8 @@ fn body_of(route: &str) -> &'static str {
         "post /api/v1/leases" => r#"{"ttl":9}"#,
         "post /api/v1/locks/{name}/keep_alive"
         | "post /api/v1/elections/{name}/keep_alive"
-        | "post /api/v1/services/{service}/instances/{instance}/keep_alive" => r#"{"lease":1}"#,
+        | "post /api/v1/services/{service}/instances/{instance}/keep_alive"
+        | "post /api/v1/services/{service}/instances/{instance}/update" => r#"{"lease":1}"#,
         "put /api/v1/elections/{name}" => r#"{"lease":1,"value":"v"}"#,
         "post /api/v1/elections/{name}" => r#"{"value":"v"}"#,
         "put /api/v1/services/{service}/instances/{instance}" => r#"{"value":"v"}"#,

@@ -112,7 +112,7 @@ pub(crate) async fn a_replaced_instance_cannot_write_any_more(db: &Concord, _: &
 #[tokio::test]
 async fn a_registration_outlasts_a_spent_quota() {
     let (db, _dir) = open().await;
-    db.tenants().create("acme").max_keys(1).await.unwrap();
+    db.tenants().create("acme").max_keys(2).await.unwrap();
     let ttl = std::time::Duration::from_secs(1);
     let registration = db
         .registry()
@@ -131,7 +131,7 @@ async fn a_registration_outlasts_a_spent_quota() {
         db.leases().await.unwrap().len() <= 1,
         "the attempts share a lease"
     );
-    db.tenants().update("acme").max_keys(1).await.unwrap();
+    db.tenants().update("acme").max_keys(2).await.unwrap();
     until("it is there again", async || {
         instances(&db, "acme#web").await.len() == 1
     })

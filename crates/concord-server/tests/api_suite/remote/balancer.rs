@@ -222,9 +222,9 @@ async fn many_holders_and_waiters_share_a_watch_and_are_released_at_the_shutdown
         let all_wait =
             async || (node.scan().prefix("lock:").await.unwrap().records.len() == 300).then_some(());
         eventually("all wait", all_wait).await;
-        // 32 guards, and one watch each for `lock:` and `service:`.
-        eventually("34 watches", async || {
-            (node.watchers().unwrap().len() == 34).then_some(())
+        // 32 guards, and one watch each for `lock:`, `service:` and `@service:`.
+        eventually("35 watches", async || {
+            (node.watchers().unwrap().len() == 35).then_some(())
         })
         .await;
         assert!(guards.iter().all(|guard| guard.is_held()));
