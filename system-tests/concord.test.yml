@@ -408,3 +408,28 @@ tests:
               summary: "a schedule of the queue mail does not tick"
               description: "`concord queue schedules` names it. The queue has no worker, or the logs of its workers give the reason."
               runbook: "docs/operations/runbook.md#concordscheduleoverdue"
+
+  - name: a service without an instance that serves alerts, unless it only restarts
+    interval: 1m
+    input_series:
+      - series: 'concord_raft_role{job="concord", instance="a", role="leader"}'
+        values: "1x20"
+      - series: 'concord_raft_role{job="concord", instance="b", role="leader"}'
+        values: "0x20"
+      - series: 'concord_services_unavailable{job="concord", instance="a"}'
+        values: "0 0 0 1 0 0 0 0 0 0 1x10"
+      - series: 'concord_services_unavailable{job="concord", instance="b"}'
+        values: "1x20"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ConcordServiceUnavailable
+      - eval_time: 15m
+        alertname: ConcordServiceUnavailable
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              severity: critical
+            exp_annotations:
+              summary: "a registered service has no instance that serves"
+              description: "All its instances fail or are drained. `concord registry list` names it."
+              runbook: "docs/operations/runbook.md#concordserviceunavailable"

@@ -389,6 +389,16 @@ groups:
           summary: "a schedule of the queue {{ $labels.queue }} does not tick"
           description: "`concord queue schedules` names it. The queue has no worker, or the logs of its workers give the reason."
           runbook: "docs/operations/runbook.md#concordscheduleoverdue"
+      - alert: ConcordServiceUnavailable
+        expr: |-
+          max by (job) (concord_services_unavailable and on (job, instance) concord_raft_role{role="leader"} == 1) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "a registered service has no instance that serves"
+          description: "All its instances fail or are drained. `concord registry list` names it."
+          runbook: "docs/operations/runbook.md#concordserviceunavailable"
       - alert: ConcordWrongPasswords
         expr: |-
           rate(concord_logins_total{result="wrong_password"}[5m]) > 0.5
