@@ -1,7 +1,7 @@
 """Measures the registry beside Consul: `python benches/python/discovery.py PROGRAM [--only PART]`.
 
-It needs Linux, and `consul` and `wrk` on the PATH. The parts `fleet` and `checks` need neither program. A wrong answer
-or a lost instance ends the run with an error.
+It needs Linux, and `consul` and `wrk` on the PATH. The parts `fleet`, `checks` and `drains` need neither program. A
+wrong answer or a lost instance ends the run with an error.
 """
 
 import argparse
@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 import discovery_checks
+import discovery_drains
 import discovery_fleet
 from cluster_life import LIMIT_S, cluster, free_ports, wait
 from discovery_fleet import ADDRESS, processor_seconds
@@ -246,7 +247,11 @@ def checks(options: argparse.Namespace) -> None:
     discovery_checks.run(options.program)
 
 
-PARTS = {"burst": burst, "rates": rates, "fleet": fleet, "checks": checks}
+def drains(options: argparse.Namespace) -> None:
+    discovery_drains.run(options.program, options.instances)
+
+
+PARTS = {"burst": burst, "rates": rates, "fleet": fleet, "checks": checks, "drains": drains}
 
 
 def main() -> None:
@@ -256,7 +261,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3, help="of `burst` and `rates`")
     parser.add_argument("--registrations", type=int, default=600, help="of `burst`")
     parser.add_argument("--seconds", type=int, default=2, help="of each turn of `rates`")
-    parser.add_argument("--instances", type=int, default=5_000, help="of `fleet`")
+    parser.add_argument("--instances", type=int, default=5_000, help="of `fleet` and `drains`")
     parser.add_argument("--observers", type=int, default=200, help="of `fleet`")
     options = parser.parse_args()
     for name in options.only or PARTS:

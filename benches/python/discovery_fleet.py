@@ -1,6 +1,7 @@
 """The part `fleet` of discovery.py: the instances and observers of one service, while three nodes lose two leaders.
 
-Each instance and each observer has its own connection, and goes to the next node after a failure.
+Each instance has a state key. Each instance and each observer has its own connection, and goes to the next node
+after a failure.
 """
 
 import asyncio
@@ -88,7 +89,8 @@ class Fleet:
                     if lease is None:
                         lease = (await send(connection, "POST", "/api/v1/leases", {"ttl": TTL_S}))["id"]
                     if name not in self.tokens:
-                        held = await send(connection, "PUT", path, {"value": ADDRESS, "lease": lease})
+                        body = {"value": ADDRESS, "lease": lease, "state": "serving"}
+                        held = await send(connection, "PUT", path, body)
                         self.tokens[name] = held["token"]
                         self.renewed_at[name] = time.monotonic()
                     await self.renew(connection, name, lease)
