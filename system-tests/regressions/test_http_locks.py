@@ -3,8 +3,13 @@
 import contextlib
 import http.client
 import json
+import os
 import secrets
+import socket
+import subprocess
+import sys
 import time
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -198,3 +203,23 @@ def test_after_a_long_outage_only_a_waiter_that_can_retry_has_its_key(cluster):
 
     succeed(alone, "DELETE", f"/locks/x?lease={holder['lease']}")
     assert succeed(alone, *request, key)["token"] == token
+
+
+def test_the_client_of_the_manual_waits_at_a_node_that_answers_and_leaves_nothing(node):
+    page = Path(__file__).resolve().parents[2] / "docs/reference/http-locks.md"
+    program = page.read_text().split("```python\n")[1].split("```")[0]
+    held = succeed(node, "POST", "/locks/nightly", {"ttl": "10m"})
+    # The first address refuses connections.
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        endpoints = f"127.0.0.1:{closed.getsockname()[1]},{node.address}"
+        environment = {**os.environ, "CONCORD_ENDPOINTS": endpoints}
+        with subprocess.Popen([sys.executable, "-c", program], env=environment) as client:
+            try:
+                wait_for(lambda: succeed(node, "GET", "/locks/nightly")["waiting"])
+                succeed(node, "DELETE", f"/locks/nightly?lease={held['lease']}")
+                assert client.wait(PATIENCE) == 0
+            finally:
+                client.kill()
+    assert succeed(node, "GET", "/kv/nightly:step")["value"] == 2
+    assert succeed(node, "GET", "/locks/nightly")["holder"] is None
