@@ -6,6 +6,7 @@
 //!
 //! Only a position at a hidden key is certain to be sealed. So a page never ends at a visible key that the request excludes.
 
+use alloc::borrow::ToOwned as _;
 use alloc::vec::Vec;
 use core::ops::{Bound, ControlFlow};
 
