@@ -37,8 +37,8 @@ impl EnsureTenantIndex<'_> {
         Self(self.0.unique_among(UniqueAmong::OneTenant))
     }
 
-    /// Rejects writes that would give any two rows the same indexed value, with `unique_violation`. From that error, a tenant
-    /// learns that a value is taken, but not by whom.
+    /// Rejects writes that would give any two rows the same indexed value, with `unique_violation`. That error names the
+    /// other row only if the caller may read it, so the token of a tenant learns only that the value is taken.
     pub fn unique_across_tenants(self) -> Self {
         Self(self.0.unique_among(UniqueAmong::AllTenants))
     }
