@@ -32,7 +32,8 @@ fn explained(error: Error) -> Error {
     error.with_message(message)
 }
 
-#[cfg(all(test, feature = "embedded"))]
+#[cfg(test)]
+#[cfg(feature = "embedded")]
 mod tests {
     use std::time::Duration;
 
