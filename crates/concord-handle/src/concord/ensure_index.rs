@@ -11,7 +11,7 @@ use concord_core::index::{Extractor, IndexDefinition, IndexProgress, IndexStatus
 use concord_core::tenant_rows::TenantRows;
 use tokio::time::Instant;
 
-pub(super) use self::typed::{document_of, path_of};
+pub(super) use self::typed::path_of;
 use super::index_guard::Guard;
 use super::{Concord, CreateIndex, Operation, Write, WriteKind as _};
 use crate::error::{Error, ErrorKind};

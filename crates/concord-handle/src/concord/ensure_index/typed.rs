@@ -291,7 +291,7 @@ async fn stored_rows(concord: &Concord, index: &IndexDefinition) -> Result<Vec<D
     Ok(records.filter_map(document_of).collect())
 }
 
-pub(in crate::concord) fn document_of(record: &Record) -> Option<Document> {
+fn document_of(record: &Record) -> Option<Document> {
     let from_text = || concord_value::document_from_value(&record.parse().ok()?).ok();
     record.value.to_document().or_else(from_text)
 }
