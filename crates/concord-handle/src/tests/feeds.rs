@@ -43,6 +43,25 @@ async fn a_feed_resumes_directly_after_any_event() {
 }
 
 #[tokio::test]
+async fn a_feed_of_all_tenants_resumes_directly_after_any_event() {
+    let node = open().await;
+    let start = Position::behind(node.revision());
+    let keys = ["a:row:1", "a:z", "b:row:1", "c:row:1"];
+    node.put_many(keys.map(|key| (key, 1))).await.unwrap();
+    for db in [node.clone(), remote(&node)] {
+        let rows = db.tenant_table::<u32>("row:").unwrap();
+        let mut position = start;
+        for tenant in ["a", "b", "c"] {
+            let mut watcher = rows.watch().after(position).await.unwrap();
+            let event = watcher.next().await.unwrap().unwrap().events.remove(0).unwrap();
+            assert_eq!(event.tenant, tenant);
+            position = event.position;
+        }
+    }
+    node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_feed_resumes_within_a_revision_of_several_batches() {
     let node = open().await;
     let rows = node.table::<u32>("row:");

@@ -20,6 +20,7 @@ use serde::de::DeserializeOwned;
 use super::{TenantTable, of_tenant_row, owner};
 use crate::concord::{Operation, Watch, Watcher};
 use crate::error::Error;
+use crate::shape::RowType;
 use crate::table::any::id_text;
 use crate::watch::{ChangeKind, Position, WatchBatch, WatchEvent};
 
@@ -32,6 +33,7 @@ impl<T: DeserializeOwned> TenantTable<T> {
                 .concord
                 .watch()
                 .pattern(&pattern(&self.prefix))
+                .of_rows(RowType::read_by::<T>())
                 .plan(self.plan),
             rows: &self.rows,
             row: PhantomData,
