@@ -98,7 +98,7 @@ class Site:
     def start_mirror(self):
         """Runs the command of the unit, without a token."""
         (self.work / "upstreams.py").write_text(self.example("import ipaddress"))
-        [command] = re.findall(r"^ExecStart=(.*)", self.example("concord mirror").replace("\\\n", ""), re.MULTILINE)
+        [command] = re.findall(r"^ExecStart=(.*)", self.example("--service web").replace("\\\n", ""), re.MULTILINE)
         self.start("mirror", re.sub(r"--token-file \S+", "", command))
 
     def start_prometheus(self):

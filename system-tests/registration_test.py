@@ -114,7 +114,7 @@ class Deployment(Site):
             "bin/systemctl": f'#!/bin/sh\nexec {sys.executable} {TESTS}/systemctl.py {self.work} "$@"\n',
             "environment": self.block("CONCORD_ENDPOINTS="),
             "web@.service": self.block("ExecReload"),
-            "web-upstreams.service": self.block("concord mirror"),
+            "web-upstreams.service": self.block("--service web"),
             "deploy.sh": self.block("Usage: deploy.sh"),
             "upstreams.py": self.block("import ipaddress"),
             "nginx.conf": NGINX % self.block("upstream web"),
