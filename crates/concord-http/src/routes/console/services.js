@@ -14,7 +14,7 @@ const INSTANCES = 10;
 const INSTANCES_OF_ONE = 200;
 /// For how long an instance is shown after it has expired.
 const EXPIRED_MS = 60 * 60 * 1e3;
-const COLUMNS = ["State", ["Instance", "roomy"], ["Value", "roomy"], ["Why", "grow"], ["Lease", "number"], "Actions"];
+const COLUMNS = ["State", ["Instance", "roomy"], ["Value", "grow"], ["Why", "grow"], ["Lease", "number"], "Actions"];
 /// The states with their tones, in the order of the rows. Only the first rows are shown, so problems come first.
 const TONES = { failing: "bad", draining: "warn", drained: "info", absent: "", serving: "good" };
 
