@@ -71,10 +71,14 @@ impl ErrorDetails {
 
     /// Returns the usual advice for an error. A request that has stopped early can continue.
     pub fn advice(error: &Error) -> &'static str {
-        match error.details().any(|(name, _)| name == "cursor") {
-            true => "send the request again with this cursor to continue, or narrow it",
-            false => error.kind().advice(),
+        if error.details().any(|(name, _)| name == "cursor") {
+            return "send the request again with this cursor to continue, or narrow it";
         }
+        // The usual advice for a timeout says that nothing was written.
+        if error.kind() == ErrorKind::Timeout && error.may_have_written() {
+            return "try again, or allow more time; an earlier step of the request has written";
+        }
+        error.kind().advice()
     }
 
     /// Returns the HTTP status of an error code.

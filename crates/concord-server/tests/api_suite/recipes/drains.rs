@@ -280,6 +280,7 @@ async fn the_node_applies_a_drain_mark_at_the_renewal_of_a_client() {
         (&error["code"], &error["details"]["mark"]),
         (&json!("timeout"), &json!("stays"))
     );
+    assert!(!error.to_string().contains("nothing was written"), "{error}");
     assert_eq!(states(db).await, ["a draining"]);
     tokio::join!(root(url, "PUT", &drain, r#"{"reason":"secret words"}"#), async {
         assert_eq!(client.renew().await, "drained");
