@@ -301,7 +301,7 @@ async fn of_two_clusters_of_one_the_smaller_waits_until_an_operator_chooses() {
     for n in 0..3 {
         site.start(n).await;
     }
-    site.ends("held", &[0, 2], "wo clusters").await;
+    site.ends("held", &[0, 2], "two-clusters.md").await;
     assert!(matches!(
         site.cluster.try_put(0, "k", "w").await,
         Err(ProposeError::NotServing { .. })
