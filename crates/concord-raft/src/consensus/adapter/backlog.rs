@@ -330,7 +330,7 @@ mod tests {
         }
     }
 
-    /// `docs/reference/large-stores.md` has this figure.
+    /// "Large stores" in `docs/reference/performance.md` has this figure.
     #[test]
     fn snapshots_cost_a_small_put_the_same_in_a_store_of_any_size() {
         for file_bytes in [64 << 20, 2 << 30, 8 << 30, 128 << 30] {
