@@ -313,6 +313,10 @@ async fn large_files_and_values_are_read_or_refused_with_little_memory() {
         let is_expected = output.status.code().is_some_and(|exit| exits.contains(&exit));
         assert!(is_expected, "{line}: {output:?}");
     }
+    let record = serde_json::json!({"key": "record", "value": "x".repeat(15 << 20), "format": "text"});
+    setup.write("record.jsonl", &format!("{record}\n"));
+    let output = capped("import record.jsonl");
+    assert!(matches!(output.status.code(), Some(0 | 4)), "{output:?}");
     setup.write("list", &format!("[{}0]", r#"{"a":1},"#.repeat(400_000)));
     setup.ok("put app/list --json --file list --timeout 60s");
     for (line, exit) in [

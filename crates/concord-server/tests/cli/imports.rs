@@ -172,7 +172,7 @@ async fn a_file_that_exceeds_the_memory_is_refused_with_the_limit() {
             .unwrap()
     };
     let numbered = |count: usize, line: fn(usize) -> String| (0..count).map(line).collect::<String>();
-    let record = "has more than 33554432 bytes, the limit with 256 MiB of memory";
+    let record = "has more than 22369621 bytes, the limit with 256 MiB of memory";
     let whole = "the limit is 256 MiB";
     let check = |format: &str, text: String, limit: &str| {
         let refused = import(format, &text);

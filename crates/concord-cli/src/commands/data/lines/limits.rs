@@ -32,7 +32,7 @@ static MEMORY_BYTES: LazyLock<usize> = LazyLock::new(|| {
 /// The size of the largest record, as JSON. It is copied five times before it is sent. A limit on addresses also counts
 /// the unused half of a buffer that has doubled.
 static RECORD_BYTES_MAX: LazyLock<usize> =
-    LazyLock::new(|| BODY_BYTES_MAX.min(*MEMORY_BYTES / if limits_addresses() { 8 } else { 6 }));
+    LazyLock::new(|| BODY_BYTES_MAX.min(*MEMORY_BYTES / if limits_addresses() { 12 } else { 6 }));
 
 /// Returns the most bytes that the keys of a nested file may have together.
 pub(super) fn key_bytes_max() -> usize {
