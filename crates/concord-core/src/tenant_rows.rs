@@ -13,8 +13,9 @@ use crate::limits::KEY_BYTES_MAX;
 use crate::tree::prefix_end;
 
 /// The namespaces of the queues and the recipes. No tenant has such an id.
-const RECIPE_NAMESPACES: [&str; 10] = [
+const RECIPE_NAMESPACES: [&str; 11] = [
     "@queue",
+    "@service",
     "barrier",
     "double-barrier",
     "election",
@@ -235,7 +236,16 @@ mod tests {
 
     #[test]
     fn table_that_overlaps_a_recipe_is_refused() {
-        for prefix in ["", "lo", "lock", "lock:", "lock:a:", "service:", "@queue:"] {
+        for prefix in [
+            "",
+            "lo",
+            "lock",
+            "lock:",
+            "lock:a:",
+            "service:",
+            "@queue:",
+            "@service:",
+        ] {
             let refused = TenantRows::new(prefix).unwrap_err();
             assert!(matches!(refused, InvalidTenantRows::Recipe { .. }), "{prefix}");
         }
@@ -317,6 +327,8 @@ mod tests {
             "acme:@queue:mail#job#1",
             "service:web#1",
             "acme:service:web#1",
+            "@service:web#state#a#1",
+            "acme:@service:web#drain#a",
             "lock:a:b#",
         ] {
             assert!(is_recipe_key(key.as_bytes()), "{key}");
