@@ -105,6 +105,15 @@ async fn an_instance_is_listed_from_a_success_to_three_failures_in_a_row() {
         starting["cause"].as_str().unwrap().contains("status 503"),
         "{starting}"
     );
+    // The cause of the start is corrected once.
+    service.answer(&[400, 400, 400, 400, 400, 500, 404]).await;
+    let broken = eventually("the cause is corrected", async || {
+        let one = failing(node).await;
+        let is_corrected = one.get("cause")?.as_str()?.contains("status 500");
+        is_corrected.then_some(one)
+    })
+    .await;
+    assert_eq!(broken["since"], starting["since"]);
 
     service.answer(&[204]).await;
     let first = listed(node).await;

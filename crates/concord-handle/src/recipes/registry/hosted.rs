@@ -114,6 +114,7 @@ impl Registry {
             value: &request.value,
             kept_bytes_max: usize::MAX,
             failure: request.health.failure(),
+            keeps_cause: true,
             may_replace: request.replaces,
             former_leases: &[],
         };
@@ -330,6 +331,7 @@ impl Entry {
                 value,
                 kept_bytes_max: usize::MAX,
                 failure: health.map_or(stored.cause.as_deref(), Health::failure),
+                keeps_cause: true,
                 may_replace: stored.replaces,
                 former_leases: &[],
             };

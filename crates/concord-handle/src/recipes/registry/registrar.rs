@@ -147,11 +147,12 @@ impl Registrar {
         Some(&self.seen.as_ref()?.mark.as_ref()?.reason)
     }
 
-    /// Says why the instance cannot serve, or that it can. The next [`Registrar::advance`] writes that. While the instance
-    /// fails, its first cause stays.
+    /// Says why the instance cannot serve, or that it can. The next [`Registrar::advance`] writes that. Each other cause
+    /// is a write, so the caller must not pass on the cause of every check.
     pub fn set_failure(&mut self, cause: Option<&str>) {
-        if self.failure.is_some() != cause.is_some() {
-            self.failure = cause.map(shortened);
+        let failure = cause.map(shortened);
+        if self.failure != failure {
+            self.failure = failure;
             self.unsettle();
         }
     }
@@ -379,6 +380,7 @@ impl Registrar {
             value: &value,
             kept_bytes_max: SHOWN_VALUE_BYTES_MAX,
             failure: self.failure.as_deref(),
+            keeps_cause: false,
             may_replace: !self.has_listed,
             former_leases: &former_leases,
         };

@@ -115,6 +115,8 @@ pub(super) struct Intent<'a> {
     /// The state key of an unlisted process keeps a value up to this size.
     pub(super) kept_bytes_max: usize,
     pub(super) failure: Option<&'a str>,
+    /// Whether a stored cause stays. A client of an interface may send another one with each renewal.
+    pub(super) keeps_cause: bool,
     pub(super) may_replace: bool,
     /// Earlier leases of the same process.
     pub(super) former_leases: &'a [LeaseId],
@@ -222,8 +224,8 @@ impl ProcessKeys {
         let list_change = self.list_change(snapshot, intent, phase)?;
         let earlier = snapshot.stored.as_ref();
         let since = earlier.filter(|earlier| earlier.phase() == phase);
-        // Only a change of state writes, so a failure keeps its first cause.
         let first_cause = earlier.and_then(|earlier| earlier.cause.as_deref());
+        let first_cause = first_cause.filter(|_| intent.keeps_cause);
         let mut stored = Stored {
             format: FORMAT,
             state: phase.state().name().to_owned(),

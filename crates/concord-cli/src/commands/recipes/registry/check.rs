@@ -17,6 +17,8 @@ use crate::output::note;
 
 /// So many failures in a row make a ready instance a failing one.
 const FAILURES_MAX: u32 = 3;
+/// A server that starts refuses connections. From this failure on, another cause says better why it has never passed.
+const START_FAILURES: u32 = 10;
 /// How long the first success may take before a note says why the instance is not listed.
 const NOTE_AFTER: Duration = Duration::from_secs(10);
 
@@ -26,7 +28,7 @@ pub(super) enum Health {
     /// The first check has not ended yet.
     Unknown,
     Passing,
-    /// It has not passed yet, or has failed too often in a row. The cause is that of the change.
+    /// It has not passed yet, or has failed too often in a row. The cause is that of the change, or its one correction.
     Failing(String),
 }
 
@@ -79,6 +81,7 @@ impl Check {
         first_failure: &RefCell<Option<String>>,
     ) -> Infallible {
         let mut failures = 0_u32;
+        let mut may_correct_cause = true;
         loop {
             let began = Instant::now();
             let was_ready = *health.borrow() == Health::Passing;
@@ -86,6 +89,7 @@ impl Check {
             match self.probe.ask().await {
                 Ok(cause) => {
                     failures = 0;
+                    may_correct_cause = false;
                     first_failure.take();
                     if !was_ready {
                         note(&format!(
@@ -102,8 +106,13 @@ impl Check {
                         ));
                         health.send_replace(Health::Failing(cause.clone()));
                     }
+                    let found = Health::Failing(cause.clone());
+                    let is_other = *health.borrow() != found;
                     if is_first {
-                        health.send_replace(Health::Failing(cause.clone()));
+                        health.send_replace(found);
+                    } else if may_correct_cause && is_other && failures >= START_FAILURES {
+                        may_correct_cause = false;
+                        health.send_replace(found);
                     }
                     if let Some(last) = first_failure.borrow_mut().as_mut() {
                         *last = cause;

@@ -75,7 +75,7 @@ impl<'a> Listing<'a> {
             let work = async {
                 let was_listed = self.registrar.listed().is_some();
                 match &found {
-                    // The store keeps the first cause, so it must be that of a real check.
+                    // The cause in the store must be that of a real check.
                     Health::Unknown => return std::future::pending().await,
                     Health::Passing => self.registrar.set_failure(None),
                     Health::Failing(cause) => self.registrar.set_failure(Some(cause)),
