@@ -69,7 +69,7 @@ async fn invalid_tenant_ids_and_tables_of_recipes_are_refused_by_name() {
             &format!("{id:?}"),
         );
     }
-    for prefix in ["", "lock:", "service:web:", "@queue:"] {
+    for prefix in ["", "lock:", "service:web:", "@queue:", "@service:"] {
         let refused = db.tenant_table::<Route>(prefix).unwrap_err();
         assert_refused(&refused, ErrorKind::InvalidRequest, &format!("{prefix:?}"));
     }
