@@ -319,8 +319,12 @@ impl Service {
             && let Err(refused) = &authorized
         {
             // Boxed, because this case is rare and its future would enlarge every read.
-            let snapshot = Box::pin(self.view_after_refusal(caller, refused.clone(), deadline)).await?;
-            return self.authorized(caller, request, snapshot);
+            return match Box::pin(self.view_after_refusal(caller, refused.clone(), deadline)).await {
+                Ok(snapshot) => self.authorized(caller, request, snapshot),
+                // The caller accepts what this node knows, and may go on with the keys that it may read.
+                Err(_) if refused.kind() == ErrorKind::Forbidden => authorized,
+                Err(outage) => Err(outage),
+            };
         }
         authorized
     }

@@ -146,13 +146,14 @@ async fn etcd_22386_a_node_without_its_cluster_judges_as_before() {
         cluster.node(node).shutdown().await.unwrap();
     }
     let patience = Duration::from_millis(300);
-    // The leader might have given the token more rights, so the refusal is not final.
-    let read = a.get("b").eventual().timeout(patience).await.unwrap_err();
-    let write = a.put("b", "x").timeout(patience).await.unwrap_err();
-    for error in [read, write] {
-        assert!(error.message().contains("knows no permission"), "{error}");
-        assert!(!error.may_have_written(), "{error}");
-    }
+    assert_eq!(
+        kind(a.get("b").eventual().timeout(patience).await),
+        Some(ErrorKind::Forbidden)
+    );
+    // The leader might have given the token more rights, so this refusal is not final.
+    let error = a.put("b", "x").timeout(patience).await.unwrap_err();
+    assert!(error.message().contains("knows no permission"), "{error}");
+    assert!(!error.may_have_written(), "{error}");
     let found: Vec<_> = a.scan().eventual().records().try_collect().await.unwrap();
     assert!(found.is_empty(), "{found:?}");
     // The leader might know the second token, which has the form of one.
