@@ -10,6 +10,7 @@ import tempfile
 import tomllib
 from pathlib import Path
 
+import diagrams
 import links
 import navigation
 import python_api
@@ -26,6 +27,7 @@ def build(root: Path, output: Path, *, site_url: str | None = None, source_url: 
         project = Path(name)
         faults = Pages(repository, source_url).write(project / "pages")
         shutil.copytree(_HERE / "assets", project / "pages/assets")
+        diagrams.copy_script(project / "pages")
         # JSON is valid YAML.
         (project / "zensical.yml").write_text(json.dumps(_settings(repository, site_url)))
         command = [sys.executable, "-m", "zensical", "build", "--strict", "--config-file", "zensical.yml"]

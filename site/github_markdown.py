@@ -17,6 +17,8 @@ from pygments.formatters import HtmlFormatter
 from pygments.lexers import get_lexer_by_name
 from pygments.util import ClassNotFound
 
+import diagrams
+
 _PARSER = MarkdownIt("commonmark").enable(["table", "strikethrough"])
 
 # Lengths in characters, from which a table treats text specially.
@@ -89,6 +91,8 @@ def _block(node: SyntaxTreeNode) -> str:
 def _highlighted(fence: Token) -> Token:
     # Attributes for rustdoc follow a comma, as in `rust,no_run`.
     language = re.split("[, ]", fence.info.strip())[0]
+    if language == diagrams.LANGUAGE:
+        return Token("html_block", "", 0, content=diagrams.block(fence.content))
     code = _without_hidden_lines(fence.content) if language == "rust" else fence.content
     return Token("html_block", "", 0, content=code_block(code, language))
 

@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
 
+import diagrams
 import github_markdown
 import python_api
 from repository import Repository, address, is_image, staged
@@ -43,7 +44,7 @@ class Pages:
         if module := python_api.module_of_page(path):
             content = python_api.directive(module)
         elif path.endswith(".md"):
-            content = self._render(path, self._repository.read(path))
+            content = diagrams.with_script(path, self._render(path, self._repository.read(path)))
         else:
             settings["title"] = path
             content = self._source(path)

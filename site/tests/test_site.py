@@ -1,5 +1,6 @@
 """Builds small repositories with the real tools, and reads the result."""
 
+import html
 import json
 import re
 import subprocess
@@ -56,6 +57,12 @@ JOBS = """\
 | `x \\| y` | `CONCORD_CLUSTER_FROM_ARCHIVE` |
 
 ## `run_until` & stop
+
+```mermaid
+flowchart LR
+
+    waiting --> running["runs<br>once"]
+```
 """
 
 FILES = {
@@ -120,6 +127,16 @@ def test_a_rust_example_is_highlighted_without_its_hidden_lines(site):
     assert '<span class="k">struct</span>' in page
     assert "#[derive(Debug)]" in page
     assert "hidden" not in page
+
+
+def test_only_a_page_with_a_diagram_loads_mermaid_and_from_the_site_itself(site):
+    page = article(site / "docs/guide/jobs.html")
+    diagram = re.search('<pre class="mermaid"><code>(.*?)</code>', page, re.DOTALL)[1]
+    assert html.unescape(diagram) == 'flowchart LR\n\n    waiting --> running["runs<br>once"]\n'
+    assert '<script src="../../assets/mermaid.js">' in page
+    # Without this global, the theme fetches Mermaid from another host.
+    assert 'globalThis["mermaid"] =' in (site / "assets/mermaid.js").read_text()
+    assert "mermaid.js" not in (site / "index.html").read_text()
 
 
 def test_links_that_leave_the_manual_lead_to_copies(site):
