@@ -14,7 +14,7 @@ from markdown_it.token import Token
 from markdown_it.tree import SyntaxTreeNode
 from pygments import highlight
 from pygments.formatters import HtmlFormatter
-from pygments.lexers import get_lexer_by_name
+from pygments.lexers import get_lexer_by_alias
 from pygments.util import ClassNotFound
 
 import diagrams
@@ -56,7 +56,7 @@ def code_block(code: str, language: str) -> str:
     """Returns the HTML of highlighted code. An unknown language gets no colours."""
     content = html.escape(code)
     with contextlib.suppress(ClassNotFound):
-        content = highlight(code, get_lexer_by_name(language), HtmlFormatter(nowrap=True))
+        content = highlight(code, get_lexer_by_alias(language), HtmlFormatter(nowrap=True))
     return f'<div class="highlight language-{html.escape(language)}"><pre><code>{content}</code></pre></div>\n'
 
 
