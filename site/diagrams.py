@@ -1,7 +1,8 @@
 """Shows the `mermaid` blocks of a page as diagrams, as GitHub does.
 
-The theme draws them in the browser, in the colours of the page. It would fetch Mermaid from another host if the page has
-not loaded it. So the site has its own copy, from the package `mermaidx`. Only pages with a diagram load that large file.
+The theme draws them in the browser, in the colours of the page. It would fetch Mermaid from another host if the
+page has not loaded it. So the site has its own copy, from the package `mermaidx`. Only pages with a diagram load
+that large file.
 """
 
 import html
