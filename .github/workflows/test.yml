@@ -36,6 +36,7 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - run: cargo install --locked cargo-nextest@0.9.143
       - run: bash .ci/run
+      - run: cargo xtask test --longest
 
   macos:
     runs-on: macos-15

@@ -48,8 +48,9 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
 
   test [CRATE] [FILTER] [--no-capture]
                             the quick tests of one crate, such as `raft`, or of `all`; with FILTER, the
-                            quick and long tests whose names contain it
+                            tests of all tiers whose names contain it
   test --long [CRATE]       the slow tests, most of which run many processes
+  test --longest [CRATE]    the tests that take a minute or more; `ci` leaves them out
   test --doc [CRATE] [FILTER]
                             the examples in the documentation and in the manual
   test python [FILTER] [--program PATH | --wheels DIR] [--python PATH]

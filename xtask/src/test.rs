@@ -1,6 +1,6 @@
 //! `test`: builds and runs the tests of all crates or of one, with `cargo nextest` if it is installed.
 //!
-//! Every test is in one of two tiers: [`long`] lists the slow ones, and all others are quick. Doctests run apart.
+//! Every test is in one of three tiers: [`long`] lists the long and the longest ones, and all others are quick. Doctests run apart.
 
 mod long;
 
@@ -16,35 +16,41 @@ use crate::{Failure, python, shell};
 const NO_TESTS: i32 = 4;
 /// Unlike `CARGO_INCREMENTAL`, this variable changes no release build.
 const INCREMENTAL: &str = "CARGO_PROFILE_DEV_INCREMENTAL";
+const ONE_TIER: &str = "use only one of --long, --longest and --doc";
 
 /// Which tests of the selected crates run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Tests {
     Quick,
     Long,
-    /// Those of both tiers whose names contain this text.
+    Longest,
+    /// Those of all tiers whose names contain this text.
     Matching(String),
     /// The examples in documentation whose names contain this text.
     Doc(String),
 }
 
 impl Tests {
-    fn of(is_long: bool, is_doc: bool, filter: Option<String>) -> Result<Self, Failure> {
-        match (is_long, is_doc, filter) {
-            (false, false, None) => Ok(Self::Quick),
-            (true, false, None) => Ok(Self::Long),
-            (false, false, Some(filter)) => Ok(Self::Matching(filter)),
-            (false, true, filter) => Ok(Self::Doc(filter.unwrap_or_default())),
-            (true, false, Some(_)) => Err("omit --long: a filter also selects long tests".to_owned()),
-            (true, true, _) => Err("use either --long or --doc".to_owned()),
+    /// `tier` is the one that an option has named.
+    fn of(tier: Option<Self>, is_doc: bool, filter: Option<String>) -> Result<Self, Failure> {
+        match (tier, is_doc, filter) {
+            (tier, false, None) => Ok(tier.unwrap_or(Self::Quick)),
+            (None, false, Some(filter)) => Ok(Self::Matching(filter)),
+            (None, true, filter) => Ok(Self::Doc(filter.unwrap_or_default())),
+            (Some(_), false, Some(_)) => {
+                Err("omit --long and --longest: a filter selects from all tiers".to_owned())
+            }
+            (Some(_), true, _) => Err(ONE_TIER.to_owned()),
         }
     }
 
     /// Returns the arguments that select the tests. Both runners understand them.
     fn filters(&self) -> Vec<&str> {
+        let skip = |names: &'static [&'static str]| names.iter().flat_map(|name| ["--skip", *name]);
         match self {
-            Self::Quick => long::TESTS.iter().flat_map(|name| ["--skip", name]).collect(),
-            Self::Long => long::TESTS.to_vec(),
+            Self::Quick => skip(long::TESTS).chain(skip(long::LONGEST)).collect(),
+            Self::Long => long::TESTS.iter().copied().chain(skip(long::LONGEST)).collect(),
+            Self::Longest => long::LONGEST.to_vec(),
             Self::Doc(filter) if filter.is_empty() => Vec::new(),
             Self::Matching(filter) | Self::Doc(filter) => vec![filter],
         }
@@ -58,6 +64,7 @@ impl Tests {
         match self {
             Self::Quick => format!("{owner} has no tests of its own: run those of all crates"),
             Self::Long => format!("{owner} has no long tests"),
+            Self::Longest => format!("{owner} has none of the longest tests"),
             Self::Doc(filter) if filter.is_empty() => format!("{owner} has no doctests"),
             Self::Doc(filter) => format!("{owner} has no doctest whose name contains `{filter}`"),
             Self::Matching(filter) => format!("{owner} has no test whose name contains `{filter}`"),
@@ -71,10 +78,16 @@ pub(crate) fn command(mut args: Args) -> Result<(), Failure> {
     if args.subcommand(&["python"]).is_some() {
         return python::command(args, shows_output);
     }
-    let (is_long, is_doc) = (args.flag("--long"), args.flag("--doc"));
+    let tier = match (args.flag("--long"), args.flag("--longest")) {
+        (true, true) => return Err(ONE_TIER.to_owned()),
+        (true, false) => Some(Tests::Long),
+        (false, true) => Some(Tests::Longest),
+        (false, false) => None,
+    };
+    let is_doc = args.flag("--doc");
     let (name, filter) = (args.word(), args.word());
     args.finish()?;
-    let tests = Tests::of(is_long, is_doc, filter)?;
+    let tests = Tests::of(tier, is_doc, filter)?;
     let crates = Crates::named(name.as_deref())
         .map_err(|failure| format!("{failure}.\nA filter follows the crate: cargo xtask test all FILTER"))?;
     if crates != Crates::All && !is_incremental(|name| std::env::var(name).ok()) {
@@ -84,7 +97,9 @@ pub(crate) fn command(mut args: Args) -> Result<(), Failure> {
     }
     run(&crates, &tests, shows_output)?;
     if tests == Tests::Quick {
-        shell::say("The quick tests passed. Any long tests (--long) and doctests (--doc) were not run.");
+        shell::say(
+            "The quick tests passed. Any long tests (--long, --longest) and doctests (--doc) were not run.",
+        );
     }
     Ok(())
 }
@@ -101,7 +116,7 @@ pub(crate) fn run(crates: &Crates, tests: &Tests, shows_output: bool) -> Result<
     let has_run = match tests {
         Tests::Doc(_) => with_cargo("--doc", crates, tests, shows_output)?,
         _ if shell::has_cargo_command("nextest") => with_nextest(crates, tests, shows_output)?,
-        Tests::Quick | Tests::Long | Tests::Matching(_) => {
+        Tests::Quick | Tests::Long | Tests::Longest | Tests::Matching(_) => {
             with_cargo("--tests", crates, tests, shows_output)?
         }
     };
@@ -152,18 +167,32 @@ mod tests {
     }
 
     #[test]
-    fn the_quick_tier_skips_exactly_what_the_long_one_selects() {
-        let (quick, long) = (Tests::Quick.filters(), Tests::Long.filters());
-        assert!(!long.is_empty(), "no filter would select all tests");
-        assert!(quick.chunks(2).eq(long.iter().map(|name| ["--skip", name])));
+    fn each_test_is_in_exactly_one_tier() {
+        let selects = |tests: &Tests, name: &str| {
+            let filters = tests.filters();
+            let first_skip = filters.iter().position(|word| *word == "--skip");
+            let (wanted, skipped) = filters.split_at(first_skip.unwrap_or(filters.len()));
+            let names = |texts: &[&str]| texts.iter().any(|text| name.contains(text));
+            (wanted.is_empty() || names(wanted)) && !names(skipped)
+        };
+        for (name, tier) in [
+            ("cli::keys::a_test", Tests::Quick),
+            ("cli::directory::a_test", Tests::Long),
+            ("cli::directory::openers::a_test", Tests::Longest),
+            ("cluster::largest::a_test", Tests::Longest),
+        ] {
+            for other in [Tests::Quick, Tests::Long, Tests::Longest] {
+                assert_eq!(selects(&other, name), other == tier, "{name} in {other:?}");
+            }
+        }
     }
 
     #[test]
-    fn a_filter_selects_from_both_tiers() {
+    fn a_filter_selects_from_all_tiers() {
         let filter = || Some("chaos".to_owned());
-        assert_eq!(Tests::of(false, false, filter()).unwrap().filters(), ["chaos"]);
+        assert_eq!(Tests::of(None, false, filter()).unwrap().filters(), ["chaos"]);
         assert!(
-            Tests::of(true, false, filter())
+            Tests::of(Some(Tests::Long), false, filter())
                 .unwrap_err()
                 .contains("omit --long")
         );

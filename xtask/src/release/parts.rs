@@ -140,6 +140,7 @@ pub(super) const PARTS: &[Part] = &[
         "python3 unshare ip openssl helm kubectl kube-apiserver kube-controller-manager kube-scheduler",
     ),
     part("stamps", "system-tests/python/run NEW stamps OLD", "python3"),
+    part("longest-tests", "xtask test --longest", ""),
     part("simulation", "xtask sim", ""),
     part("traces", "xtask sim --traces", ""),
     part("planted-bugs", "xtask sim --mutants", ""),

@@ -1,4 +1,4 @@
-//! The tests of `cargo xtask test --long`.
+//! The tests of `cargo xtask test --long` and `--longest`.
 //!
 //! An integration test belongs here if it starts many processes, takes more than about two seconds of processor time, or
 //! waits for more than six. Unit tests never do.
@@ -33,21 +33,17 @@ pub(super) const TESTS: &[&str] = &[
     "cluster::aging::",
     "cluster::chaos::",
     "cluster::crash::",
-    "cluster::documents::",
     "cluster::etcd_tools::",
     "cluster::histories::",
     "cluster::in_flight::",
     "cluster::jobs::",
     "cluster::kube::",
-    "cluster::largest::",
     "cluster::multicast::",
     "cluster::operators_day::",
     "cluster::recovery::",
     "cluster::self_repair::",
     "cluster::shared::",
     "cluster::slow_disks::",
-    "cluster::slow_links::",
-    "cluster::store_limit::",
     "health::files::",
     "health::line_is_ok_exactly_if_its_promise_holds::",
     "s3::instances::",
@@ -69,7 +65,6 @@ pub(super) const TESTS: &[&str] = &[
     "the_jobs_of_a_lost_worker_run_in_groups_of_half_their_number",
     "a_renewal_releases_no_claim_that_is_newer_than_its_list",
     "every_operation_reserves_what_it_causes",
-    "every_refusal_is_short_and_reserves_what_it_causes",
     "every_retry_gets_its_first_answer",
     "a_claim_whose_answer_was_lost_returns_while_its_worker_lives",
     "the_producer_and_the_worker_of_the_manual_run",
@@ -108,7 +103,6 @@ pub(super) const TESTS: &[&str] = &[
     "an_interrupted_recovery_can_be_repeated",
     "a_leader_that_missed_a_removal_does_not_use_the_id_again",
     "slow_and_dead_replicas_delay_no_commit_and_do_not_let_the_log_grow",
-    "d_ops_4_a_rolling_upgrade_fails_no_request_and_ends_in_the_newest_machine",
     "a_dead_member_holds_the_cluster_back_until_it_is_removed",
     "a_rolling_deploy_with_empty_directories_keeps_the_voters",
     "twenty_members_scale_to_three_although_all_voters_stop_at_once",
@@ -135,9 +129,24 @@ pub(super) const TESTS: &[&str] = &[
     "all_seeds_hold",
     "i29_no_job_is_lost_and_none_completes_twice_during_faults",
     "slow_disks_end_no_service",
-    "the_instances_survive_each_outage",
     "clients_of_the_http_routes_contend_under_faults",
     "transactions_of_both_handles_are_serializable_during_faults",
+];
+
+/// These take a minute or more, alone or as a group, so `.ci/run` leaves them out. They count as longest even if [`TESTS`] names
+/// their module.
+pub(super) const LONGEST: &[&str] = &[
+    "a_file_that_exceeds_the_memory_is_refused_with_the_limit",
+    "cli::directory::openers::",
+    "cluster::documents::",
+    "cluster::histories::choice::",
+    "cluster::largest::",
+    "cluster::slow_links::",
+    "cluster::store_limit::",
+    "d_ops_4_a_rolling_upgrade_fails_no_request_and_ends_in_the_newest_machine",
+    "eight_processes_stay_linearizable_through_a_hundred_faults_of_the_owner",
+    "every_refusal_is_short_and_reserves_what_it_causes",
+    "the_instances_survive_each_outage",
 ];
 
 #[cfg(test)]
@@ -149,7 +158,7 @@ mod tests {
     fn each_entry_names_a_test_or_a_module_that_exists() {
         let tree = Tree::load(&crate::shell::root()).unwrap();
         let files: Vec<_> = tree.rust().filter(|file| file.path.contains("/tests/")).collect();
-        for entry in TESTS {
+        for entry in TESTS.iter().chain(LONGEST) {
             let name = entry.trim_end_matches("::").rsplit("::").next().unwrap();
             assert!(files.iter().any(|file| has_word(&file.text, name)), "{entry}");
         }
