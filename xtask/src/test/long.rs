@@ -128,8 +128,6 @@ pub(super) const TESTS: &[&str] = &[
     "a_deposed_leader_confirms_no_read_of_a_follower",
     "all_seeds_hold",
     "i29_no_job_is_lost_and_none_completes_twice_during_faults",
-    "slow_disks_end_no_service",
-    "clients_of_the_http_routes_contend_under_faults",
     "transactions_of_both_handles_are_serializable_during_faults",
 ];
 
@@ -138,6 +136,7 @@ pub(super) const TESTS: &[&str] = &[
 pub(super) const LONGEST: &[&str] = &[
     "a_file_that_exceeds_the_memory_is_refused_with_the_limit",
     "cli::directory::openers::",
+    "clients_of_the_http_routes_contend_under_faults",
     "cluster::documents::",
     "cluster::histories::choice::",
     "cluster::largest::",
@@ -146,6 +145,8 @@ pub(super) const LONGEST: &[&str] = &[
     "d_ops_4_a_rolling_upgrade_fails_no_request_and_ends_in_the_newest_machine",
     "eight_processes_stay_linearizable_through_a_hundred_faults_of_the_owner",
     "every_refusal_is_short_and_reserves_what_it_causes",
+    "random_disks_lose_history_only_by_a_majority_and_all_members_recover",
+    "slow_disks_end_no_service",
     "the_instances_survive_each_outage",
 ];
 
