@@ -93,14 +93,12 @@ pub(crate) async fn a_failing_instance_stays_visible_and_replaces_nobody(db: &Co
     soon("the old process ends", old.ended()).await;
 
     new.set_failing(&"€".repeat(1_000)).await.unwrap();
-    let revision = db.revision();
+    let state = format!("@service:web#state#a#{:016x}", new.lease().unwrap().get());
+    let written = async || db.scan().prefix(&state).await.unwrap().records[0].mod_revision;
+    let before = written().await;
     new.set_failing("another cause").await.unwrap();
     assert!(listed(peer).await.is_empty());
-    let state = db.scan().prefix(format!(
-        "@service:web#state#a#{:016x}",
-        new.lease().unwrap().get()
-    ));
-    assert!(state.await.unwrap().records[0].mod_revision <= revision);
+    assert_eq!(written().await, before);
     let shown = peer.registry().states("web").await.unwrap().remove(0);
     assert_eq!(shown.state, InstanceState::Failing);
     assert_eq!(shown.cause, Some("€".repeat(341)));
