@@ -73,6 +73,7 @@ async fn turn(kind: &Kind, directory: &Path, options: &Options) -> Outcome<Vec<f
         }
         Kind::Redb => measure(redb::Users::open(directory)?, only, length).await,
         Kind::Sqlite => measure(sqlite::Users::open(directory)?, only, length).await,
+        Kind::SqliteAsync => measure(sqlite::AsyncUsers::open(directory)?, only, length).await,
         Kind::Hiqlite { program } => {
             let output = Command::new(program)
                 .arg(directory)
@@ -87,18 +88,23 @@ async fn turn(kind: &Kind, directory: &Path, options: &Options) -> Outcome<Vec<f
     }
 }
 
-/// Prints rows per second, and the ratio of the first store to the best of the others.
+/// Prints rows per second, and the ratio of the first store to each of the others.
 fn print_table(options: &Options, rates: &[Vec<Vec<f64>>]) {
-    let names: Vec<_> = options.stores.iter().map(Kind::name).collect();
-    println!("| rows per second | {} | ratio |", names.join(" | "));
-    println!("|{}", " --- |".repeat(names.len() + 2));
+    let names = options.stores.iter().map(Kind::name);
+    let mut titles: Vec<String> = names.clone().map(str::to_owned).collect();
+    titles.extend(names.skip(1).map(|name| format!("ratio to {name}")));
+    println!("| rows per second | {} |", titles.join(" | "));
+    println!("|{}", " --- |".repeat(titles.len() + 1));
     for (place, (name, _)) in operations(&options.only).enumerate() {
         let of_store = |turns: &Vec<Vec<f64>>| median(turns.iter().map(|turn| turn[place]).collect());
-        let medians: Vec<_> = rates.iter().map(of_store).collect();
-        let best = medians[1..].iter().copied().reduce(f64::max);
-        let ratio = best.map_or_else(String::new, |best| format!("{:.2}", medians[0] / best));
-        let cells: Vec<_> = medians.iter().map(|rate| format!("{rate:.0}")).collect();
-        println!("| {name} | {} | {ratio} |", cells.join(" | "));
+        let medians: Vec<f64> = rates.iter().map(of_store).collect();
+        let mut cells: Vec<String> = medians.iter().map(|rate| format!("{rate:.0}")).collect();
+        cells.extend(
+            medians[1..]
+                .iter()
+                .map(|rate| format!("{:.2}", medians[0] / rate)),
+        );
+        println!("| {name} | {} |", cells.join(" | "));
     }
 }
 

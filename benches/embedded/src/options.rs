@@ -12,7 +12,8 @@ Measures a table of typed rows in Concord, redb and SQLite, in turns. Exits with
   --rounds N         how often each store has its turn; the table shows medians (default: 3)
   --only TEXT        only the operations whose names contain this text, such as \"put, 64\";
                      or \"processes\" for only the table of eight processes
-  --stores LIST      some of concord,redb,sqlite; concord-3 for three nodes; concord-shared for an owner
+  --stores LIST      some of concord,redb,sqlite,sqlite-async (behind spawn_blocking);
+                     concord-3 for three nodes; concord-shared for an owner
   --hiqlite PROGRAM  compares three nodes of Concord with three of hiqlite; xtask supplies the program
   --dir DIRECTORY    for temporary data, on the disk to measure (default: the directory of this program)";
 
@@ -25,6 +26,7 @@ pub(crate) enum Kind {
     Shared,
     Redb,
     Sqlite,
+    SqliteAsync,
     Hiqlite { program: PathBuf },
 }
 
@@ -36,6 +38,7 @@ impl Kind {
             "concord-shared" => Ok(Self::Shared),
             "redb" => Ok(Self::Redb),
             "sqlite" => Ok(Self::Sqlite),
+            "sqlite-async" => Ok(Self::SqliteAsync),
             _ => Err(format!("`{name}` is not a store").into()),
         }
     }
@@ -47,6 +50,7 @@ impl Kind {
             Self::Shared => "Concord, shared",
             Self::Redb => "redb",
             Self::Sqlite => "SQLite",
+            Self::SqliteAsync => "SQLite behind spawn_blocking",
             Self::Hiqlite { .. } => "hiqlite, three nodes",
         }
     }
@@ -67,7 +71,12 @@ impl Options {
             length: Duration::from_secs(1),
             rounds: 3.try_into()?,
             only: String::new(),
-            stores: vec![Kind::Concord { nodes: 1 }, Kind::Redb, Kind::Sqlite],
+            stores: vec![
+                Kind::Concord { nodes: 1 },
+                Kind::Redb,
+                Kind::Sqlite,
+                Kind::SqliteAsync,
+            ],
             directory: std::env::current_exe()?.with_file_name(""),
         };
         while let Some(flag) = words.next() {
