@@ -3,12 +3,13 @@
 mod options;
 mod processes;
 mod stores;
+mod threads;
 mod workload;
 
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
-use crate::options::{HELP, Kind, Options, PROCESSES};
+use crate::options::{HELP, Kind, Options, PROCESSES, THREADS};
 use crate::stores::{concord, redb, sqlite};
 use crate::workload::{Outcome, measure, operations};
 
@@ -29,6 +30,9 @@ async fn compare() -> Outcome<()> {
         return processes::work(&words[1..]).await;
     }
     let options = Options::parse(words.into_iter())?;
+    if options.only == THREADS {
+        return threads::compare(&options).await;
+    }
     if options.only != PROCESSES {
         compare_in_one_process(&options).await?;
     }

@@ -11,7 +11,8 @@ Measures a table of typed rows in Concord, redb and SQLite, in turns. Exits with
   --seconds S        the length of each measurement (default: 1)
   --rounds N         how often each store has its turn; the table shows medians (default: 3)
   --only TEXT        only the operations whose names contain this text, such as \"put, 64\";
-                     or \"processes\" for only the table of eight processes
+                     or \"processes\" for only the table of eight processes;
+                     or \"threads\" for Concord's gets on one thread and on two, by the kind of caller
   --stores LIST      some of concord,redb,sqlite,sqlite-async (behind spawn_blocking);
                      concord-3 for three nodes; concord-shared for an owner
   --hiqlite PROGRAM  compares three nodes of Concord with three of hiqlite; xtask supplies the program
@@ -19,6 +20,8 @@ Measures a table of typed rows in Concord, redb and SQLite, in turns. Exits with
 
 /// The value of `--only` for the table of several processes.
 pub(crate) const PROCESSES: &str = "processes";
+/// The value of `--only` for the table of one and two threads.
+pub(crate) const THREADS: &str = "threads";
 
 #[derive(Clone, Debug)]
 pub(crate) enum Kind {
@@ -100,7 +103,8 @@ impl Options {
             "--rounds" => self.rounds = value?.parse()?,
             "--only" => {
                 self.only = value?;
-                if self.only != PROCESSES && operations(&self.only).next().is_none() {
+                let is_table = self.only == PROCESSES || self.only == THREADS;
+                if !is_table && operations(&self.only).next().is_none() {
                     return Err("no operation has this text".into());
                 }
             }
