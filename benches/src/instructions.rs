@@ -45,6 +45,10 @@ const SETTINGS: [(&str, &str); 4] = [
     ("CONCORD_TIMING_ELECTION_MIN", "4s"),
     ("CONCORD_TIMING_ELECTION_MAX", "6s"),
 ];
+const AUDIT_SETTINGS: [(&str, &str); 2] = [
+    ("CONCORD_AUDIT_ENABLED", "true"),
+    ("CONCORD_AUDIT_LOG_READS", "true"),
+];
 
 /// Counts the instructions, polls, wake-ups, allocations and system calls of whole requests. Needs valgrind.
 #[derive(Clone, Debug, Parser)]
@@ -62,6 +66,9 @@ pub struct InstructionsOptions {
         default_value = "http,task,job,cluster,texts,documents,bulk,instances,few"
     )]
     only: Vec<Operation>,
+    /// Gives the servers an audit log, which also records reads. The embedded node of `task` has none.
+    #[arg(long)]
+    audit: bool,
     /// The program `concord`, unless it is beside this program or on PATH.
     #[arg(long)]
     concord: Option<PathBuf>,
@@ -184,7 +191,12 @@ async fn start(
 ) -> Result<(Cluster, usize), String> {
     let program = Program::find(StoreKind::Concord, options.concord.as_ref())?;
     let program = program.ok_or("concord is not installed: name it with --concord")?;
-    let configure = |command: &mut Command| *command = callgrind.around(command.envs(SETTINGS));
+    let configure = |command: &mut Command| {
+        if options.audit {
+            command.envs(AUDIT_SETTINGS);
+        }
+        *command = callgrind.around(command.envs(SETTINGS));
+    };
     let mut cluster = Cluster::start_with(&program, nodes, directory, &configure)?;
     let clients = cluster.clients.clone();
     let leader = cluster
