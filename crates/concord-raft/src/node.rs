@@ -287,6 +287,9 @@ impl<M: Machine> Node<M> {
             // Boxed, so that the future of every other write stays small.
             Box::pin(self.inner.write_alone(request, deadline)).await
         } else {
+            if self.inner.should_wake_early(request.len()) {
+                self.inner.wake_early();
+            }
             self.inner.server.proposer.propose(request, deadline).await
         };
         // I27: the process may have been paused since the first check.

@@ -42,6 +42,7 @@ use crate::consensus::adapter::copy_detector::CopyDetector;
 use crate::consensus::adapter::network::AddressBook;
 use crate::consensus::adapter::serve::Raft;
 use crate::consensus::adapter::state_machine::Deadline;
+use crate::consensus::adapter::state_machine::lone_entries::LoneEntries;
 use crate::consensus::adapter::vote_sync::VoteSync;
 use crate::consensus::checksum::Checksums;
 use crate::consensus::interface::{
@@ -84,6 +85,7 @@ pub(crate) struct Engine<M: Machine> {
     pub(crate) lifecycle: Lifecycle,
     pub(crate) log: LogHandle,
     pub(crate) sole_voter: Arc<SoleVoter>,
+    pub(crate) lone_entries: Arc<LoneEntries>,
     pub(crate) contact: LeaderContact,
     pub(crate) history: Arc<CopyDetector>,
     pub(crate) checksums: Checksums,

@@ -8,6 +8,8 @@
 //! The steps and their order are the same, and only their thread differs. So safety does not depend on the conditions
 //! here. They keep a caller from blocking others, and concurrent writes from losing their shared sync. The conditions
 //! of the log are in `storage/log/shared_writer.rs`.
+//!
+//! A task must not block, so its lone write takes the usual path. It [wakes the next thread early](Inner::wake_early).
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -38,6 +40,8 @@ pub(super) struct LoneWrites {
     runtime: Handle,
     /// Whether any caller may lead a write.
     is_possible: bool,
+    /// Whether two threads can run at once. A runtime has a worker for each processor, unless it was given fewer.
+    is_parallel: bool,
     alone_in_a_row: AtomicU32,
 }
 
@@ -53,8 +57,10 @@ impl Drop for Wakeup {
 impl LoneWrites {
     /// Must be called in the runtime of the node.
     pub(super) fn new<M: Machine>(host: Host) -> Self {
+        let runtime = Handle::current();
         Self {
-            runtime: Handle::current(),
+            is_parallel: runtime.metrics().num_workers() > 1,
+            runtime,
             is_possible: host == Host::Thread && lone_entries::is_possible::<M>(),
             alone_in_a_row: AtomicU32::new(0),
         }
@@ -106,6 +112,27 @@ impl<M: Machine> Inner<M> {
             && self.engine.sole_voter.decides()
             && self.lone_writes.count(self.server.proposer.waiting().0 == 0)
             && request_bytes <= limits::LONE_WRITE_BYTES_MAX
+    }
+
+    /// Returns whether a write that its caller does not lead should [wake threads early](Self::wake_early).
+    ///
+    /// Concurrent or large writes take longer to reach the log, so its thread would sleep again before they arrive. In a
+    /// cluster, a write waits for a follower and not for this log.
+    pub(super) fn should_wake_early(&self, request_bytes: usize) -> bool {
+        self.lone_writes.is_possible
+            && self.lone_writes.is_parallel
+            && self.engine.lone_entries.is_series()
+            && self.engine.sole_voter.decides()
+            && self.server.proposer.waiting().0 == 0
+            && request_bytes <= limits::LONE_WRITE_BYTES_MAX
+    }
+
+    /// Wakes the log's thread for the write that the caller proposes next.
+    ///
+    /// A thread takes about as long to wake up as the task group takes to build the entry, so both happen at once. A
+    /// thread that comes too early sleeps again, and the entry wakes it as usual.
+    pub(super) fn wake_early(&self) {
+        self.log.wake_writer();
     }
 
     /// Proposes a request, and does all of the work in the calling thread if the log allows it.

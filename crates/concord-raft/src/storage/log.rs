@@ -40,8 +40,10 @@ mod tests;
 mod verify;
 mod writer;
 
+use std::future::poll_fn;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -129,6 +131,8 @@ pub struct LogHandle {
     queue: mpsc::WeakSender<Request>,
     router: Arc<Router>,
     writer: Weak<SharedWriter>,
+    /// Wakes the writer. It is set when the writer starts.
+    waker: Arc<OnceLock<Waker>>,
 }
 
 impl LogHandle {
@@ -241,6 +245,13 @@ impl LogHandle {
     pub(crate) fn write_in_caller(&self, append: &mut dyn FnMut()) -> bool {
         let writer = self.writer.upgrade();
         writer.is_some_and(|writer| writer.write_in_caller(append))
+    }
+
+    /// Wakes the log's thread for a request that is about to come. If the thread finds none, it sleeps again.
+    pub(crate) fn wake_writer(&self) {
+        if let Some(waker) = self.waker.get() {
+            waker.wake_by_ref();
+        }
     }
 
     /// Sets how many bytes of the disk must stay free when a segment is created in advance. A snapshot needs this
@@ -401,7 +412,7 @@ pub(crate) fn open_for_node(
     let router = Arc::new(Router::default());
     let writer = Arc::new(SharedWriter::new(writer, Arc::clone(&router), disk));
     let weak_writer = Arc::downgrade(&writer);
-    run_writer(options.host, directory, writer, requests, end)?;
+    let waker = run_writer(options.host, directory, writer, requests, end)?;
     let reader = LogReader::new(Arc::clone(&shared), options.host);
     Ok((
         LogStore {
@@ -417,6 +428,7 @@ pub(crate) fn open_for_node(
             queue: weak_queue,
             router,
             writer: weak_writer,
+            waker,
         },
     ))
 }
@@ -434,21 +446,25 @@ impl Drop for WriterEnd {
     }
 }
 
-/// Runs the writer. `end` is dropped when the writer has ended.
+/// Runs the writer, and returns its waker. `end` is dropped when the writer has ended.
 fn run_writer(
     host: Host,
     directory: &Path,
     writer: Arc<SharedWriter>,
     queue: mpsc::Receiver<Request>,
     end: WriterEnd,
-) -> Result<(), StorageError> {
+) -> Result<Arc<OnceLock<Waker>>, StorageError> {
+    let waker = Arc::new(OnceLock::new());
+    let own_waker = Arc::clone(&waker);
     let run = async move {
+        let current = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        own_waker.get_or_init(|| current);
         write_requests(host, &end.shared, writer, queue).await;
         drop(end);
     };
     if host == Host::Task {
         tokio::spawn(run);
-        return Ok(());
+        return Ok(waker);
     }
     let failed = |error| StorageError::io("start a thread for", directory, 0, error);
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -458,8 +474,8 @@ fn run_writer(
     std::thread::Builder::new()
         .name("concord-log".to_owned())
         .spawn(move || runtime.block_on(run))
-        .map(drop)
-        .map_err(failed)
+        .map_err(failed)?;
+    Ok(waker)
 }
 
 /// Gives the writer all requests that have arrived, until the queue is closed.

@@ -226,7 +226,7 @@ pub(crate) struct StateMachine<M: Machine> {
     sole_voter: Arc<SoleVoter>,
     backlog: Arc<Backlog>,
     builders: Builders<M::View>,
-    lone_entries: LoneEntries,
+    lone_entries: Arc<LoneEntries>,
     old_views: Arc<OldViews<M::View>>,
     files: Files,
 }
@@ -326,7 +326,7 @@ impl<M: Machine> StateMachine<M> {
             sole_voter,
             backlog,
             builders: Builders::new(),
-            lone_entries: LoneEntries::default(),
+            lone_entries: Arc::default(),
             old_views: OldViews::new(),
             files,
         }
@@ -334,6 +334,10 @@ impl<M: Machine> StateMachine<M> {
 
     pub(crate) fn old_views(&self) -> Arc<OldViews<M::View>> {
         Arc::clone(&self.old_views)
+    }
+
+    pub(crate) fn lone_entries(&self) -> Arc<LoneEntries> {
+        Arc::clone(&self.lone_entries)
     }
 
     // I9: the result depends only on the entries, so all replicas are equal.

@@ -91,6 +91,7 @@ pub(crate) async fn start<M: Machine>(
     let (log, log_handle, machine) = read_back(config, directory, ports, (machine, &backlog), stop).await?;
     let (book, news) = (Arc::new(AddressBook::default()), Arc::new(News::default()));
     let (tasks, old_views) = (TaskGroup::new(draw_seed(ports)), machine.old_views());
+    let lone_entries = machine.lone_entries();
     let vote_sync = Arc::new(VoteSync::new(&config.timing));
     let log = GatedLog::new(
         log,
@@ -125,6 +126,7 @@ pub(crate) async fn start<M: Machine>(
         election_timer: parking_lot::Mutex::default(),
         log: log_handle.clone(),
         sole_voter,
+        lone_entries,
         contact: LeaderContact::new(config.timing),
         history: opened.history,
         checksums,

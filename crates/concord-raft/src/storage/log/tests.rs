@@ -1,5 +1,7 @@
 //! Tests that need access to the inside of the log, such as the work left for a recovery.
 
+#[cfg(target_os = "linux")]
+mod early_wake;
 #[cfg(unix)]
 mod lost;
 

@@ -4,6 +4,7 @@
 //! outside the group, where they overlap with the next sync. Safety does not depend on this choice.
 
 use std::any::TypeId;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use concord_core::Store;
 use concord_core::machine::Machine;
@@ -16,16 +17,25 @@ pub(crate) fn is_possible<M: Machine>() -> bool {
     TypeId::of::<M>() == TypeId::of::<Store>()
 }
 
-/// How many entries in a row were alone.
+/// Counts the entries that come alone. The state machine shares it with the callers of its node.
 #[derive(Debug, Default)]
-pub(super) struct LoneEntries(u32);
+pub(crate) struct LoneEntries {
+    in_a_row: AtomicU32,
+}
 
 impl LoneEntries {
     /// Counts an entry with so many requests. `entries` is the size of its burst so far, including it. Returns whether it
     /// and the last ones were alone.
-    pub(super) fn count(&mut self, entries: usize, requests: usize) -> bool {
+    pub(super) fn count(&self, entries: usize, requests: usize) -> bool {
         let is_alone = entries == 1 && requests <= 1;
-        self.0 = if is_alone { self.0.saturating_add(1) } else { 0 };
-        self.0 >= limits::ALONE_IN_A_ROW
+        let before = self.in_a_row.load(Ordering::Relaxed);
+        let now = if is_alone { before.saturating_add(1) } else { 0 };
+        self.in_a_row.store(now, Ordering::Relaxed);
+        self.is_series()
+    }
+
+    /// Returns whether the last entries were alone.
+    pub(crate) fn is_series(&self) -> bool {
+        self.in_a_row.load(Ordering::Relaxed) >= limits::ALONE_IN_A_ROW
     }
 }
