@@ -288,7 +288,7 @@ impl<M: Machine> Node<M> {
             Box::pin(self.inner.write_alone(request, deadline)).await
         } else {
             if self.inner.should_wake_early(request.len()) {
-                self.inner.wake_early();
+                self.inner.wake_early().await;
             }
             self.inner.server.proposer.propose(request, deadline).await
         };

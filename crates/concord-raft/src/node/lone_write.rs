@@ -11,9 +11,10 @@
 //!
 //! A task must not block, so its lone write takes the usual path. It [wakes the next thread early](Inner::wake_early).
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -127,12 +128,16 @@ impl<M: Machine> Inner<M> {
             && request_bytes <= limits::LONE_WRITE_BYTES_MAX
     }
 
-    /// Wakes the log's thread for the write that the caller proposes next.
+    /// Wakes the log's thread for the write that the caller proposes next, and lets apply wake the caller. It never waits.
     ///
-    /// A thread takes about as long to wake up as the task group takes to build the entry, so both happen at once. A
-    /// thread that comes too early sleeps again, and the entry wakes it as usual.
-    pub(super) fn wake_early(&self) {
-        self.log.wake_writer();
+    /// A thread takes about as long to wake up as the task group takes to build the entry, or to apply it. So both happen at
+    /// once. A thread that comes too early sleeps again, and the entry or the answer wakes it as usual.
+    pub(super) fn wake_early(&self) -> impl Future<Output = ()> {
+        poll_fn(move |context| {
+            self.log.wake_writer();
+            self.engine.lone_entries.register_caller(context.waker());
+            Poll::Ready(())
+        })
     }
 
     /// Proposes a request, and does all of the work in the calling thread if the log allows it.

@@ -2,14 +2,16 @@
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, ThreadId};
 
-use concord_raft::StartMode;
+use concord_core::Store;
 use concord_raft::log::Host;
 use concord_raft::observe::{AppliedEntry, Observer, SnapshotTaken, Standing};
-use concord_raft::sim_disk::Operation;
+use concord_raft::sim_disk::{Operation, SimDisk};
+use concord_raft::{Node, StartMode};
 use futures::future::{join_all, select};
 use parking_lot::Mutex;
 use tokio::runtime::Builder;
@@ -291,4 +293,85 @@ async fn the_log_is_sealed_after_the_last_write_that_was_led() {
     let sealed = tokio::time::timeout(PATIENCE, writes.wait_for(|thread| *thread != here));
     assert!(sealed.await.unwrap().is_ok());
     cluster.stop(0).await;
+}
+
+/// Records the wake-ups of a write that come before its key is visible, and passes all of them on.
+struct EarlyWakeups {
+    node: Node<Store>,
+    disk: SimDisk,
+    key: String,
+    /// The number of the disk's syncs at each of them.
+    syncs: Mutex<Vec<u64>>,
+    task: Waker,
+}
+
+impl Wake for EarlyWakeups {
+    fn wake(self: Arc<Self>) {
+        if self
+            .node
+            .published()
+            .view
+            .get_pinned(self.key.as_bytes())
+            .is_none()
+        {
+            self.syncs.lock().push(self.disk.counts().syncs);
+        }
+        self.task.wake_by_ref();
+    }
+}
+
+/// Writes a new key in a task. Returns how often the task was woken before the write was applied.
+async fn early_wakeups(cluster: &Cluster, key: String, value_bytes: usize) -> usize {
+    let node = cluster.node(0).clone();
+    let disk = cluster.nodes[0].disk.clone();
+    let task = tokio::spawn(async move {
+        let syncs_before = disk.counts().syncs;
+        let wakeups = Arc::new(EarlyWakeups {
+            node: node.clone(),
+            disk,
+            key: key.clone(),
+            syncs: Mutex::default(),
+            task: poll_fn(|context| Poll::Ready(context.waker().clone())).await,
+        });
+        let waker = Waker::from(Arc::clone(&wakeups));
+        let request = put(&key, &"x".repeat(value_bytes));
+        let mut write = pin!(node.propose(request, Instant::now() + PATIENCE));
+        let answer = poll_fn(|_| write.as_mut().poll(&mut Context::from_waker(&waker)));
+        answer.await.unwrap();
+        assert!(node.published().view.get_pinned(key.as_bytes()).is_some());
+        let syncs = wakeups.syncs.lock().clone();
+        assert!(syncs.iter().all(|syncs| *syncs > syncs_before));
+        syncs.len()
+    });
+    task.await.unwrap()
+}
+
+/// Returns the early wake-ups of each write in a series. The writes before it have waited for the start of the cluster.
+async fn early_wakeups_of_a_series(value_bytes: usize) -> Vec<usize> {
+    let (mut cluster, _) = start(1).await;
+    for _ in 0..8 {
+        cluster.put(0, "first", "x").await;
+    }
+    let mut counts = Vec::new();
+    for number in 0..12 {
+        counts.push(early_wakeups(&cluster, format!("key{number}"), value_bytes).await);
+    }
+    cluster.stop(0).await;
+    counts
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_that_writes_alone_is_woken_once_between_the_sync_and_apply() {
+    // An entry of the node itself can interrupt the series.
+    assert_eq!(early_wakeups_of_a_series(100).await.into_iter().max(), Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_write_wakes_no_task_early() {
+    assert_eq!(early_wakeups_of_a_series(40 << 10).await, [0; 12]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_single_worker_is_not_woken_early() {
+    assert_eq!(early_wakeups_of_a_series(100).await, [0; 12]);
 }

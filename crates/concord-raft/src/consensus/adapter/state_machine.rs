@@ -369,7 +369,9 @@ impl<M: Machine> StateMachine<M> {
             let is_long = matches!(&decoded, Decoded::Batch(batch) if M::may_take_long(batch));
             let is_alone = self.lone_entries.count(burst.entries, decoded.requests());
             may_stay &= is_alone && !is_long && matches!(decoded, Decoded::Batch(_));
-            if !may_stay {
+            if may_stay {
+                self.lone_entries.wake_caller();
+            } else {
                 tasks::leave().await;
             }
             if let Decoded::Membership(next) = &decoded {

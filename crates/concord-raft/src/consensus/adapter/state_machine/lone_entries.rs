@@ -5,9 +5,11 @@
 
 use std::any::TypeId;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::Waker;
 
 use concord_core::Store;
 use concord_core::machine::Machine;
+use futures::task::AtomicWaker;
 
 use crate::limits;
 
@@ -21,6 +23,7 @@ pub(crate) fn is_possible<M: Machine>() -> bool {
 #[derive(Debug, Default)]
 pub(crate) struct LoneEntries {
     in_a_row: AtomicU32,
+    caller: AtomicWaker,
 }
 
 impl LoneEntries {
@@ -37,5 +40,16 @@ impl LoneEntries {
     /// Returns whether the last entries were alone.
     pub(crate) fn is_series(&self) -> bool {
         self.in_a_row.load(Ordering::Relaxed) >= limits::ALONE_IN_A_ROW
+    }
+
+    /// Sets the task that the next [`LoneEntries::wake_caller`] wakes.
+    pub(crate) fn register_caller(&self, caller: &Waker) {
+        self.caller.register(caller);
+    }
+
+    /// Wakes the caller of a committed entry, so that its thread wakes up while the entry is applied. This is no answer: a
+    /// caller that comes too early waits again.
+    pub(super) fn wake_caller(&self) {
+        self.caller.wake();
     }
 }
