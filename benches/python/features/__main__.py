@@ -27,7 +27,8 @@ import with_commands
 from cases import Case, Clock, Failure, Table
 from store import BULK_KEYS_MAX, server
 
-INTERFACES = ["http", "grpc", "command", "python", "remote", "embedded"]
+RUST = ["remote", "guest", "embedded"]
+INTERFACES = ["http", "grpc", "command", "python", *RUST]
 # An operation is named if its time for each item of the result grows by more. Caches and deeper trees explain less.
 GROWTH_MAX = 2
 
@@ -52,9 +53,9 @@ def tables_of(variant: Variant, options: argparse.Namespace, stack: contextlib.E
     directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("CONCORD_BENCH_DIR"))))
     directory = directory.resolve()
     tables = []
-    if set(options.interfaces) != {"embedded"}:
-        program = options.baseline if variant.is_baseline else options.program
-        store = stack.enter_context(server(program, directory, variant.size, variant.is_lived_in))
+    program = options.baseline if variant.is_baseline else options.program
+    if set(options.interfaces) - {"guest", "embedded"}:
+        store = stack.enter_context(server(program, directory / "server", variant.size, variant.is_lived_in))
         served = {
             "http": over_http.table(store),
             "grpc": over_grpc.table(store),
@@ -63,6 +64,10 @@ def tables_of(variant: Variant, options: argparse.Namespace, stack: contextlib.E
             "remote": in_rust.remote(options.bench, store),
         }
         tables += [table for interface, table in served.items() if interface in options.interfaces]
+    # Guests have an owner of their own, because it does more for each write than other servers.
+    if "guest" in options.interfaces:
+        owner = server(program, directory / "owner", variant.size, variant.is_lived_in, is_shared=True)
+        tables.append(in_rust.guest(options.bench, stack.enter_context(owner)))
     # An embedded node has the release of `concord-bench`, so it has no baseline.
     if "embedded" in options.interfaces and not variant.is_baseline:
         tables.append(in_rust.embedded(options.bench, directory, variant.size, variant.is_lived_in))
@@ -179,7 +184,7 @@ def parse_options() -> argparse.Namespace:
     add("--program", type=program, required=True, help="the program `concord`; without it, xtask builds the release")
     add("--baseline", type=program, help="the program of another release, to measure in the same run")
     add("--bench", type=program, help="the program `concord-bench`, unless it is beside --program")
-    add("--interfaces", nargs="+", choices=INTERFACES, default=INTERFACES, help="remote and embedded are Rust's")
+    add("--interfaces", nargs="+", choices=INTERFACES, default=INTERFACES, help="the last three are Rust's")
     add("--only", type=pattern, default="", metavar="REGEX", help="selects operations, such as 'http: (scan|list)'")
     add("--sizes", type=int, nargs=2, default=[10, BULK_KEYS_MAX], metavar=("SMALL", "LARGE"), help="default: 10 500")
     add("--seconds", type=float, default=0.05, help="the length of one measurement")
@@ -190,9 +195,9 @@ def parse_options() -> argparse.Namespace:
     if options.rounds < 1 or not 0 <= options.seconds <= 60:
         parser.error("--rounds must be at least 1, and --seconds from 0 to 60")
     options.bench = options.bench or options.program.with_name("concord-bench")
-    if not options.bench.exists() and {"remote", "embedded"} & set(options.interfaces):
+    if not options.bench.exists() and set(RUST) & set(options.interfaces):
         print(f"{options.bench} does not exist, so Rust is left out. Name it with --bench.", file=sys.stderr)
-        options.interfaces = [name for name in options.interfaces if name not in ("remote", "embedded")]
+        options.interfaces = [name for name in options.interfaces if name not in RUST]
     return options
 
 

@@ -17,7 +17,11 @@ def table(store: Store) -> Iterator[Table]:
     root = Api(store.http, store.root_token)
     with contextlib.closing(api.connection), contextlib.closing(root.connection):
         reads = [*key_reads(store, api), *past_reads(store, api), *recipe_reads(store, api), *admin_reads(store, root)]
-        yield Table("http", [store.clock], reads, [*key_writes(store, api), *recipe_writes(store, api, root)])
+        writes = [*key_writes(store, api), *recipe_writes(store, api, root), *admin_writes(store, root)]
+        if store.data.machine >= 12:
+            reads += state_reads(store, api, root)
+            writes += state_writes(api)
+        yield Table("http", [store.clock], reads, writes)
 
 
 def listed(api: Api, path: str, rows: str, field: str, body: object = None) -> list[Any]:
@@ -114,14 +118,95 @@ def recipe_reads(store: Store, api: Api) -> list[Case]:
 def admin_reads(store: Store, root: Api) -> list[Case]:
     """These need the root token in both stores."""
     data = store.data
-    search = f"/audit?from={data.filled_ms}&key=app/audited"
+    search = f"/audit?from={data.audited_from_ms}&upto={data.audited_upto_ms}&key=app/audited"
+    tenants = [f"{user}-{name}" for user in (["app", "other"] if data.limited_token else ["app"]) for name in data.ids]
+
+    def list_tenants() -> list[str]:
+        return [tenant for tenant in listed(root, "/tenants", "tenants", "id") if tenant != "django-cache"]
+
+    def verify() -> object:
+        return root("POST", f"/backups/{data.backup}/verify")["name"]
+
     return [
         case("status", lambda: root("GET", "/status")["role"], "leader"),
         case("health of the cluster", lambda: len(root("GET", "/cluster/health")["members"]), 1, data.size),
         case("metrics", lambda: b"concord_log_sync_seconds_count" in root.raw("GET", "/metrics"), True, data.size),
         case("list 3 leases", lambda: len(root("GET", "/leases?limit=3")["leases"]), 3),
         case("audit search for recent lines", lambda: len(root("GET", search)["lines"]), 1),
+        case("audit search of all nodes", lambda: len(root("GET", f"{search}&nodes=all")["lines"]), 1),
+        case("3 newest audit lines", lambda: len(root("GET", "/audit?limit=3")["lines"]), 3),
+        case("list members", lambda: len(root("GET", "/cluster/members")["members"]), 1),
+        case("list tenants", list_tenants, tenants),
+        case("list backups", partial(listed, root, "/backups", "backups", "name"), [data.backup]),
+        case("verify a backup", verify, data.backup, data.size),
+        case("download a backup", lambda: len(root.raw("GET", "/api/v1/backups/now")) > 0, True, data.size),
     ]
+
+
+def state_reads(store: Store, api: Api, root: Api) -> list[Case]:
+    data = store.data
+    states = list(data.states.values())
+    counts = {state: states.count(state) for state in states}
+
+    def count_instances() -> object:
+        (service,) = api("GET", "/services?prefix=fleet-mixed&states=true")["services"]
+        return {state: service[state] for state in counts}
+
+    def serving(query: str) -> partial[list[Any]]:
+        return partial(listed, api, f"/services?states=true&{query}", "services", "serving")
+
+    def count_in_metrics() -> bool:
+        series = f'concord_service_instances{{service="fleet-mixed",state="drained"}} {counts["drained"]}\n'
+        return series.encode() in root.raw("GET", "/metrics")
+
+    return [
+        case("states: list", partial(listed, api, "/services/fleet-mixed?states=true", "instances", "state"), states),
+        case("states: counts of one service", count_instances, counts, data.size),
+        case("states: counts of many services", serving("prefix=fleet-0"), [1] * data.size),
+        case("states: counts of all tenants", serving("prefix=app-0&all=true"), [1] * data.size),
+        case("states: counts of the last tenant", serving(f"prefix=app-{data.ids[-1]}&all=true"), [1]),
+        case("states: metrics", count_in_metrics, True, data.size),
+    ]
+
+
+def state_writes(api: Api) -> list[Case]:
+    path = "/services/fleet-mixed/instances/http"
+    lease: dict[str, int] = {}
+
+    @contextlib.contextmanager
+    def registered() -> Iterator[None]:
+        lease["lease"] = api("PUT", path, {"value": ADDRESS, "ttl": "1d", "state": "serving"})["lease"]
+        yield
+        api("DELETE", f"/leases/{lease['lease']}")
+
+    def renew() -> object:
+        return api("POST", f"{path}/keep_alive", lease)["state"]
+
+    def drain() -> object:
+        """The instance leaves only at its next renewal, so the drain does not wait for it."""
+        refusal = json.load(api.send("PUT", f"/api/v1{path}/drain", {"wait": "1ms"}))["error"]
+        check(refusal["details"]["mark"], "stays")
+        check(renew(), "drained")
+        check(api("DELETE", f"{path}/drain")["removed"], True)
+        return renew()
+
+    def fail() -> object:
+        check(api("POST", f"{path}/update", {**lease, "state": "failing", "cause": "no answer"})["state"], "failing")
+        return api("POST", f"{path}/update", {**lease, "state": "serving"})["state"]
+
+    return [
+        case("states: renew", renew, "serving", scope=registered),
+        case("states: fail and recover", fail, "serving", scope=registered),
+        case("states: drain and undrain", drain, "serving", scope=registered),
+    ]
+
+
+def admin_writes(store: Store, root: Api) -> list[Case]:
+    def backup() -> object:
+        made = root("POST", "/backups", {})
+        return root("DELETE", f"/backups/{made['name']}")["name"] == made["name"]
+
+    return [case("create and remove a backup", backup, True, store.data.size)]
 
 
 def key_writes(store: Store, api: Api) -> list[Case]:

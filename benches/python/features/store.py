@@ -1,7 +1,8 @@
-"""Starts a node and fills it. `benches/src/features.rs` relies on the same keys and values."""
+"""Starts a node and fills it. The cases in `benches/src/features` rely on the same keys and values."""
 
 import contextlib
 import http.client
+import itertools
 import json
 import os
 import subprocess
@@ -23,8 +24,9 @@ FILLER = 20
 BACKLOG = 40
 DELETED = 40
 LEASES = 10
+TENANT_KEYS = 10
 # What the limited token may use.
-PATTERNS = ["app/*", "@queue:app-*"]
+PATTERNS = ["app/*", "app-*", "@queue:app-*", "@service:app-*", "service:fleet-*", "@service:fleet-*"]
 PATTERNS += [f"{recipe}:app-*" for recipe in ("service", "lock", "election", "rate-limiter")]
 # The settings of the caller must not reach the programs.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("CONCORD_")}
@@ -117,6 +119,14 @@ def running(command: Sequence[str | Path], log: Path, variables: Mapping[str, st
             process.kill()
 
 
+def own_millisecond() -> int:
+    """Returns a time that lies between the audit lines of earlier and of later requests."""
+    time.sleep(0.002)
+    now = time.time_ns() // 1_000_000
+    time.sleep(0.002)
+    return now
+
+
 class Data:
     """Fills a node, and keeps what the cases must find there."""
 
@@ -126,14 +136,19 @@ class Data:
         self.texts = {f"app/text/{name}": name.zfill(100) for name in self.ids}
         self.documents = {f"app/doc/{name}": {"group": "all", "name": name} for name in self.ids}
         self.queues = [f"app-{name}" for name in self.ids]
+        # Machine version 12 has come with whole files, tables of all tenants and the states of instances.
+        self.machine: int = root("GET", "/status")["machine"]["known"]
         root("POST", "/indexes", {"name": "app-group", "extractor": "$.group", "prefix": "app/doc/"})
         self.limited_token = self.add_other_users(root) if is_lived_in else None
         self.add_recipes(root)
+        self.tenant_token = self.add_tenants(root)
+        self.add_fleet(root)
         self.add_keys(root)
-        # The audit search begins here. The pause keeps earlier lines out of that millisecond.
-        time.sleep(0.002)
-        self.filled_ms = time.time_ns() // 1_000_000
+        self.backup: str = root("POST", "/backups", {})["name"]
+        # The audit search has this period.
+        self.audited_from_ms = own_millisecond()
         root("PUT", "/kv/app%2Faudited", {"value": 1})
+        self.audited_upto_ms = own_millisecond()
 
     def add_other_users(self, root: Api) -> str:
         """Adds what a store gathers in use, and returns a token that sees only the keys of the cases."""
@@ -145,6 +160,8 @@ class Data:
             root("POST", f"/queues/other-{name}/jobs", {"value": name})
             leased = [{"key": f"other/{name}/{number}", "value": 1, "lease": root.lease()} for number in range(LEASES)]
             root("POST", "/kv/bulk", {"operations": leased})
+            root("POST", "/tenants", {"id": f"other-{name}"})
+        root.put_many({f"other-{name}:route:www": {"scheme": "http", "name": name} for name in self.ids})
         root("POST", "/roles", {"role": "app", "permissions": ["read", "write", "delete"], "at": PATTERNS})
         return str(root("POST", "/tokens", {"name": "app", "roles": ["app"]})["token"])
 
@@ -162,6 +179,34 @@ class Data:
             root("POST", f"/queues/{queue}/jobs", {"value": queue, "id": "first"})
         for _ in range(BACKLOG):
             root("POST", f"/queues/{self.queues[0]}/bulk", {"jobs": [{"value": name} for name in self.ids]})
+
+    def add_tenants(self, root: Api) -> str:
+        """Gives each tenant one row of `route:`, between other keys. Returns a token of the last tenant."""
+        tenants = {f"app-{name}": name for name in self.ids}
+        for tenant in tenants:
+            root("POST", "/tenants", {"id": tenant, "max_ops_per_sec": "unlimited"})
+        root.put_many({f"{tenant}:route:www": {"scheme": "http", "name": name} for tenant, name in tenants.items()})
+        for table in ("agent", "user"):
+            root.put_many({f"{tenant}:{table}:{number}": 1 for tenant in tenants for number in range(TENANT_KEYS // 2)})
+        return str(root("POST", "/tokens", {"roles": [f"tenant_app-{self.ids[-1]}"]})["token"])
+
+    def add_fleet(self, root: Api) -> None:
+        """Adds a service whose instances have all states, many services with one instance, and one for each tenant."""
+        self.states = dict(zip(self.ids, itertools.cycle(["serving", "failing", "drained"])))
+        has_states = self.machine >= 12
+        instance = {"value": ADDRESS, "lease": root.lease()}
+        serving = {**instance, "state": "serving"} if has_states else instance
+        failing = {**instance, "state": "failing", "cause": "the check fails"}
+        for name, state in self.states.items():
+            root("PUT", f"/services/fleet-{name}/instances/a", serving)
+            root("PUT", f"/services/app-{name}%23web/instances/a", serving)
+            mixed = f"/services/fleet-mixed/instances/{name}"
+            if state == "serving":
+                root("PUT", mixed, serving)
+            elif has_states:
+                root("PUT", mixed, failing)
+            if state == "drained" and has_states:
+                root("PUT", f"{mixed}/drain", {"reason": "maintenance"})
 
     def add_keys(self, root: Api) -> None:
         root.put_many({f"app/filler/{number}": f"{number:0100}" for number in range(FILLER * self.size)})
@@ -211,7 +256,8 @@ def wait_until_ready(address: str) -> None:
 
 
 @contextlib.contextmanager
-def server(program: Path, directory: Path, size: int, is_lived_in: bool) -> Iterator[Store]:
+def server(program: Path, directory: Path, size: int, is_lived_in: bool, is_shared: bool = False) -> Iterator[Store]:
+    directory.mkdir()
     token_file = directory / "root-token"
     variables = {
         "CONCORD_AUTH_MODE": "on",
@@ -220,6 +266,7 @@ def server(program: Path, directory: Path, size: int, is_lived_in: bool) -> Iter
         "CONCORD_AUDIT_ENABLED": "true",
         # An old log has many files.
         "CONCORD_AUDIT_ROTATE_BYTES": "64KiB",
+        "CONCORD_SHARED": json.dumps(is_shared),
     }
     command: list[str | Path] = [program, "start", "--data-dir", directory / "data", "--http", "127.0.0.1:0"]
     with running(command, directory / "server.log", variables) as process:

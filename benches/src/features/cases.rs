@@ -1,5 +1,9 @@
 //! The table of cases for the Rust handle. `benches/python/features/store.py` writes the keys that they read.
 
+mod administration;
+mod states;
+mod tenants;
+
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
@@ -8,6 +12,7 @@ use concord_handle::{Error, Record};
 use concord_handle::{Queue, Table};
 use concord_server::Concord;
 
+use super::filled::Filled;
 use crate::writers::Failure;
 
 /// The number of items in a correct result.
@@ -31,6 +36,55 @@ pub(super) const READS: &[Case] = &[
     ("service lookup of 3", |store| Box::pin(store.three_instances())),
     ("service lookup", |store| Box::pin(store.all_instances())),
     ("list queues", |store| Box::pin(store.queues())),
+    ("status", |store| Box::pin(store.status())),
+    ("health of the cluster", |store| Box::pin(store.health())),
+    ("list tenants", |store| Box::pin(store.tenants())),
+    ("list backups", |store| Box::pin(store.list_backups())),
+    ("verify a backup", |store| Box::pin(store.verify_backup())),
+    ("download a backup", |store| Box::pin(store.download_backup())),
+];
+
+/// These need a node with machine version 12.
+pub(super) const READS_OF_12: &[Case] = &[
+    ("audit search for recent lines", |store| {
+        Box::pin(store.audit_search())
+    }),
+    ("audit search of all nodes", |store| {
+        Box::pin(store.audit_search_of_all_nodes())
+    }),
+    ("3 newest audit lines", |store| {
+        Box::pin(store.newest_audit_lines())
+    }),
+    ("all tenants: list", |store| {
+        Box::pin(store.list_routes(usize::MAX))
+    }),
+    ("all tenants: list of 3", |store| Box::pin(store.list_routes(3))),
+    ("all tenants: lookup", |store| {
+        Box::pin(store.look_up_routes(usize::MAX))
+    }),
+    ("all tenants: lookup of 3", |store| {
+        Box::pin(store.look_up_routes(3))
+    }),
+    ("all tenants: list with a tenant's token", |store| {
+        Box::pin(store.list_routes_as_tenant())
+    }),
+    ("all tenants: lookup with a tenant's token", |store| {
+        Box::pin(store.look_up_routes_as_tenant())
+    }),
+    ("one tenant: lookup of a value", |store| {
+        Box::pin(store.look_up_own_value())
+    }),
+    ("one tenant: lookup of a range", |store| {
+        Box::pin(store.look_up_own_range())
+    }),
+    ("one tenant: query", |store| Box::pin(store.query_own_routes())),
+    ("states: list", |store| Box::pin(store.states())),
+    ("states: counts of one service", |store| {
+        Box::pin(store.count_instances())
+    }),
+    ("states: counts of many services", |store| {
+        Box::pin(store.count_services())
+    }),
 ];
 
 pub(super) const WRITES: &[Case] = &[
@@ -41,7 +95,15 @@ pub(super) const WRITES: &[Case] = &[
     ("lock, put and unlock", |store| Box::pin(store.lock())),
     ("register and deregister", |store| Box::pin(store.register())),
     ("enqueue and cancel a job", |store| Box::pin(store.job())),
+    ("create and remove a backup", |store| {
+        Box::pin(store.create_backup())
+    }),
 ];
+
+/// These need a node with machine version 12.
+pub(super) const WRITES_OF_12: &[Case] = &[("states: register, drain and undrain", |store| {
+    Box::pin(store.drain())
+})];
 
 const FIRST_ID: &str = "000000";
 const FIRST_KEY: &str = "app/text/000000";
@@ -49,6 +111,10 @@ const FIRST_KEY: &str = "app/text/000000";
 /// A handle, and what it must find.
 pub(super) struct Store {
     db: Concord,
+    root: Concord,
+    /// The handle of the last tenant.
+    tenant: Concord,
+    filled: Filled,
     rows: Table<Fields>,
     counters: Table<u64>,
     queue: Queue<u64>,
@@ -58,12 +124,19 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) fn new(db: Concord, size: usize) -> Self {
+    pub(super) fn new(root: Concord, size: usize, filled: Filled) -> Self {
+        let db = match &filled.limited_token {
+            Some(token) => root.as_principal(token),
+            None => root.clone(),
+        };
         Self {
             rows: db.table("app/doc/"),
             counters: db.table("app/counter/"),
             queue: db.queue("app-rust"),
             db,
+            tenant: root.as_principal(&filled.tenant_token),
+            root,
+            filled,
             ids: (0..size).map(|number| format!("{number:06}")).collect(),
             keys: (0..size).map(|number| format!("app/text/{number:06}")).collect(),
             texts: (0..size).map(|number| format!("{number:0100}")).collect(),
