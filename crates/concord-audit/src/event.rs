@@ -211,6 +211,7 @@ impl Audited for Read<'_> {
             | Self::GetMany(_)
             | Self::Whole(_)
             | Self::WatchAll(_)
+            | Self::WatchMany(_)
             | Self::History(_)
             | Self::Lookup(_)
             | Self::Lease

@@ -235,6 +235,8 @@ pub enum Read<'a> {
     Watch(Place<'a>),
     /// All changes of keys in this range. The watch is denied if the caller may not read every key in the range.
     WatchAll(&'a KeyRange),
+    /// Changes of several keys. The watch is denied if the caller may not read one of them.
+    WatchMany(&'a [Key]),
     /// Leases. A caller that may not read every key sees only its own leases, with the keys that it may read.
     Lease,
     /// The list of indexes.
@@ -405,7 +407,7 @@ impl Read<'_> {
             Self::Lookup(_) => ReadAction::Lookup,
             Self::Query(_) => ReadAction::Query,
             Self::Explain(_) => ReadAction::Explain,
-            Self::Watch(_) | Self::WatchAll(_) => ReadAction::Watch,
+            Self::Watch(_) | Self::WatchAll(_) | Self::WatchMany(_) => ReadAction::Watch,
             Self::Lease => ReadAction::Lease,
             Self::ListIndexes => ReadAction::ListIndexes,
             Self::Subscriptions => ReadAction::Subscriptions,
@@ -430,7 +432,7 @@ impl Request for Read<'_> {
     fn demands(&self, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
         match self {
             Self::Get(key) | Self::History(key) => ask(Place::Key(key), READ),
-            Self::GetMany(keys) => at_each(keys.iter(), READ, ask),
+            Self::GetMany(keys) | Self::WatchMany(keys) => at_each(keys.iter(), READ, ask),
             Self::Whole([]) => ask(Place::Anywhere, READ),
             Self::Whole(all) => all.iter().for_each(|keys| ask(within(keys), READ)),
             // A caller that may read all of these keys may also count them.
@@ -480,6 +482,7 @@ impl Request for Read<'_> {
             | Self::Explain(_)
             | Self::Watch(_)
             | Self::WatchAll(_)
+            | Self::WatchMany(_)
             | Self::Lease
             | Self::ListIndexes
             | Self::Subscriptions

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_core::expr::{Literal, TimeCheck};
 use concord_core::ids::Revision;
-use concord_core::key::KeyRange;
+use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadConsistency;
 use concord_core::view::ChangeKind;
 use concord_query::Glob;
@@ -71,6 +71,7 @@ impl<'a> Watch<'a> {
                 let start = Bytes::copy_from_slice(key.as_bytes());
                 KeyRange::between(start, Bytes::from([key.as_bytes(), &[0]].concat()))
             }
+            Selector::Pair(_) => KeyRange::prefix(Bytes::new()),
             Selector::Range(range) => range.clone(),
             Selector::Prefix(prefix) => KeyRange::prefix(prefix.clone()),
             Selector::Glob(glob) => KeyRange::prefix(glob.literal_prefix().clone()),
@@ -92,6 +93,12 @@ impl Watch<'_> {
     /// Watches only this key.
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
         self.selector = key_of(key).map(Selector::Key);
+        self
+    }
+
+    /// Watches only these two keys. A node of 0.12.0 answers with `invalid_request`.
+    pub(crate) fn pair(mut self, keys: [Key; 2]) -> Self {
+        self.selector = Ok(Selector::Pair(keys));
         self
     }
 

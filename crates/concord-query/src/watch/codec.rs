@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! filter:    version u8 (1)  flags u8  selector  [expression]     0x01 put · 0x02 delete · 0x04 expire · 0x08 expression
-//! selector:  kind u8, bytes...        0 key · 1 prefix · 2 range: start, end · 3 range: start · 4 glob · 5 pattern
+//! selector:  kind u8, bytes...        0 key · 1 prefix · 2 range: start, end · 3 range: start · 4 glob · 5 pattern · 6 two keys
 //! bytes:     length u32, big-endian, then the bytes
 //! ```
 
@@ -24,6 +24,7 @@ const RANGE: u8 = 2;
 const FROM: u8 = 3;
 const GLOB: u8 = 4;
 const PATTERN: u8 = 5;
+const PAIR: u8 = 6;
 
 /// The error for bytes that are not a filter of a known version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,6 +45,7 @@ impl Filter {
         let mut out = vec![VERSION, self.kinds.bits() | has_predicate];
         match &self.selector {
             Selector::Key(key) => put(&mut out, KEY, &[key.as_bytes()]),
+            Selector::Pair([one, other]) => put(&mut out, PAIR, &[one.as_bytes(), other.as_bytes()]),
             Selector::Prefix(prefix) => put(&mut out, PREFIX, &[prefix]),
             Selector::Range(range) => match range.end() {
                 Some(end) => put(&mut out, RANGE, &[range.start(), end]),
@@ -76,8 +78,10 @@ impl Filter {
         }
         let kinds = Kinds::from_bits(flags & !HAS_PREDICATE).ok_or(wrong("unknown flags"))?;
         let mut part = || take(&mut rest).ok_or(wrong("cut short"));
+        let key = |bytes: &[u8]| Key::copy_of(bytes).map_err(|_| wrong("invalid key"));
         let selector = match kind {
-            KEY => Selector::Key(Key::copy_of(part()?).map_err(|_| wrong("invalid key"))?),
+            KEY => Selector::Key(key(part()?)?),
+            PAIR => Selector::Pair([key(part()?)?, key(part()?)?]),
             PREFIX => Selector::Prefix(Bytes::copy_from_slice(part()?)),
             RANGE => {
                 let start = Bytes::copy_from_slice(part()?);
@@ -153,6 +157,10 @@ mod tests {
                     None,
                 ),
                 "010100000000016b",
+            ),
+            (
+                Filter::new(Selector::Pair([b"a", b"b"].map(|key| Key::copy_of(key).unwrap()))),
+                "010706 0000000161 0000000162",
             ),
             (Filter::new(Selector::all()), "01070100000000"),
             (

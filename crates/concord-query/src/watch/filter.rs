@@ -20,6 +20,8 @@ use crate::pattern::{self, InvalidPattern};
 pub enum Selector {
     /// One key.
     Key(Key),
+    /// Two keys. A registration watches its key in the list and its drain mark over one connection.
+    Pair([Key; 2]),
     /// All keys that start with this prefix. An empty prefix selects every key.
     Prefix(Bytes),
     /// All keys in a range.
@@ -93,6 +95,7 @@ impl Selector {
     pub fn matches(&self, key: &[u8], work: &mut u64) -> bool {
         match self {
             Self::Key(wanted) => wanted.as_bytes() == key,
+            Self::Pair(wanted) => wanted.iter().any(|wanted| wanted.as_bytes() == key),
             Self::Prefix(prefix) => key.starts_with(prefix),
             Self::Range(range) => range.contains(key),
             Self::Glob(glob) => glob.matches(key),
@@ -105,7 +108,9 @@ impl Selector {
     fn may_match(&self, key: &[u8]) -> bool {
         match self {
             Self::Pattern(pattern) => pattern.may_match(key),
-            Self::Key(_) | Self::Prefix(_) | Self::Range(_) | Self::Glob(_) => self.matches(key, &mut 0),
+            Self::Key(_) | Self::Pair(_) | Self::Prefix(_) | Self::Range(_) | Self::Glob(_) => {
+                self.matches(key, &mut 0)
+            }
         }
     }
 }
@@ -116,6 +121,7 @@ impl fmt::Display for Selector {
         let shown = String::from_utf8_lossy;
         match self {
             Self::Key(key) => write!(f, "key {key}"),
+            Self::Pair([one, other]) => write!(f, "keys {one} and {other}"),
             Self::Prefix(prefix) if prefix.is_empty() => f.write_str("all keys"),
             Self::Prefix(prefix) => write!(f, "prefix {}", shown(prefix)),
             Self::Range(range) => match range.end() {

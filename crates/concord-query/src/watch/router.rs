@@ -5,7 +5,7 @@
 //!              └─> below   user:7? user: us ... ──> watchers of keys with this prefix
 //! ```
 //!
-//! Selectors other than single keys are filed under the literal prefix that all their keys share, which may
+//! Selectors other than one or two keys are filed under the literal prefix that all their keys share, which may
 //! be empty. A change visits only the filed prefixes of its key. Watchers of other keys cost nothing, even if
 //! there are 10,000 of them.
 
@@ -14,7 +14,7 @@ use std::fmt;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use concord_core::key::KeyRange;
+use concord_core::key::{Key, KeyRange};
 use concord_core::view::ChangeKind;
 
 use super::filter::{Filter, Kinds, Selector};
@@ -60,12 +60,12 @@ impl<T: Ord + Clone> Router<T> {
     /// Adds a watcher.
     pub fn insert(&mut self, watcher: T, filter: &Filter) {
         let replaced = match &filter.selector {
-            Selector::Key(key) => self
-                .exact
-                .entry(key.clone().into_bytes())
-                .or_default()
-                .insert(watcher, filter.kinds)
-                .is_some(),
+            Selector::Key(key) => self.insert_exact(watcher, key, filter.kinds),
+            Selector::Pair([one, other]) => {
+                let replaced = self.insert_exact(watcher.clone(), one, filter.kinds);
+                self.insert_exact(watcher, other, filter.kinds);
+                replaced
+            }
             Selector::Prefix(prefix) => self
                 .below(prefix.clone())
                 .whole
@@ -83,14 +83,10 @@ impl<T: Ord + Clone> Router<T> {
     /// Removes a watcher. The filter must be the same as when it was added.
     pub fn remove(&mut self, watcher: &T, filter: &Filter) {
         let removed = match &filter.selector {
-            Selector::Key(key) => {
-                let Some(watchers) = self.exact.get_mut(key.as_bytes()) else {
-                    return;
-                };
-                let removed = watchers.remove(watcher).is_some();
-                if watchers.is_empty() {
-                    self.exact.remove(key.as_bytes());
-                }
+            Selector::Key(key) => self.remove_exact(watcher, key),
+            Selector::Pair([one, other]) => {
+                let removed = self.remove_exact(watcher, one);
+                self.remove_exact(watcher, other);
                 removed
             }
             Selector::Prefix(_) | Selector::Range(_) | Selector::Glob(_) | Selector::Pattern(_) => {
@@ -124,6 +120,24 @@ impl<T: Ord + Clone> Router<T> {
                 }
             }
         });
+    }
+
+    /// Returns whether the key had this watcher already.
+    fn insert_exact(&mut self, watcher: T, key: &Key, kinds: Kinds) -> bool {
+        let watchers = self.exact.entry(key.clone().into_bytes()).or_default();
+        watchers.insert(watcher, kinds).is_some()
+    }
+
+    /// Returns whether the key had this watcher.
+    fn remove_exact(&mut self, watcher: &T, key: &Key) -> bool {
+        let Some(watchers) = self.exact.get_mut(key.as_bytes()) else {
+            return false;
+        };
+        let removed = watchers.remove(watcher).is_some();
+        if watchers.is_empty() {
+            self.exact.remove(key.as_bytes());
+        }
+        removed
     }
 
     fn below(&mut self, prefix: Bytes) -> &mut Below<T> {
@@ -170,10 +184,11 @@ fn visit<T>(watchers: &BTreeMap<T, Kinds>, kind: ChangeKind, found: &mut impl Fn
     }
 }
 
-/// Returns the prefix that all keys of a selector share.
+/// Returns a prefix that all keys of a selector share.
 fn shared_prefix(selector: &Selector) -> Bytes {
     match selector {
         Selector::Key(key) => key.clone().into_bytes(),
+        Selector::Pair(_) => Bytes::new(),
         Selector::Prefix(prefix) => prefix.clone(),
         Selector::Glob(glob) => glob.literal_prefix().clone(),
         Selector::Pattern(pattern) => pattern.literal_prefix().clone(),

@@ -302,6 +302,7 @@ fn selectors() -> impl Strategy<Value = Selector> {
         .prop_map(|parts| Selector::Glob(Glob::new(parts.concat()).unwrap()));
     prop_oneof![
         keys().prop_map(|text| Selector::Key(key(&text))),
+        (keys(), keys()).prop_map(|(one, other)| Selector::Pair([key(&one), key(&other)])),
         keys().prop_map(|text| Selector::Prefix(text.into())),
         Just(Selector::all()),
         (keys(), keys()).prop_map(|(start, end)| Selector::Range(KeyRange::between(start, end))),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::registrations::{ECHO, assert_runs, instances, listed, register, stop, wait_for_note};
 use super::{fails, ok};
-use crate::process::{Cluster, Node};
+use crate::process::{Cluster, Node, retry};
 
 const DRAIN: [&str; 4] = ["registry", "drain", "web", "one"];
 const UNDRAIN: [&str; 4] = ["registry", "undrain", "web", "one"];
@@ -51,6 +51,43 @@ async fn a_drained_command_keeps_running_and_stays_out_after_a_restart() {
     listed(node).await;
     wait_for_note(&mut command, "`one` is listed now");
     assert_eq!(ok(node, &UNDRAIN), "one was not drained\n");
+    stop(command).await;
+}
+
+/// Waits until the node has one watch, and two connections besides that of this request.
+async fn until_two_connections(node: &Node) {
+    let client = node.client();
+    retry("the process has one watch and two connections", async || {
+        let metrics = client.send(&Request::get("/metrics")).await.unwrap();
+        let metrics = String::from_utf8_lossy(&metrics.body).into_owned();
+        let value = |name: &str| {
+            Some(
+                metrics
+                    .lines()
+                    .find_map(|line| line.strip_prefix(name))?
+                    .to_owned(),
+            )
+        };
+        let found = ["concord_watches ", "concord_http_connections "].map(value);
+        if found == ["1", "3"].map(|count| Some(count.to_owned())) {
+            return Ok(());
+        }
+        Err(found)
+    })
+    .await;
+}
+
+/// The limit of connections decides how many instances a node holds.
+#[tokio::test]
+async fn a_registered_process_has_two_connections() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    // The second connection opens with the first renewal.
+    let mut command = register(node, &[&["--ttl", "3s"], &ECHO[..]].concat());
+    assert_eq!(command.line(), "in");
+    until_two_connections(node).await;
+    ok(node, &[&DRAIN[..], &["--allow-last"]].concat());
+    until_two_connections(node).await;
     stop(command).await;
 }
 

@@ -1,6 +1,9 @@
 //! Finds out when and why the key of a listed instance has ended, and when its drain mark has changed.
 //!
 //! The history tells an expiry from a removal. Without history, the store decides: a key whose lease is alive did not expire.
+//!
+//! Each watch of a remote handle costs a connection, so one watch follows both keys. If it cannot tell what has happened, each
+//! key gets its own watch until the next step.
 
 use concord_core::ids::Revision;
 use concord_core::view::ChangeKind;
@@ -25,7 +28,62 @@ pub(super) enum End {
     Removed,
 }
 
+/// What a registration has waited for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Change {
+    End(End),
+    /// The mark may have been written or removed.
+    Mark,
+}
+
 impl Entry {
+    /// Waits on one watch for the end of a listing, or for its mark. Returns `None` if [`Entry::end_of`] and
+    /// [`Entry::change_of_mark`] must take over.
+    pub(super) async fn change_of_either(
+        &self,
+        listing: &Listing,
+        seen: &SeenMark,
+    ) -> Result<Option<Change>, Error> {
+        let Some(_permit) = self.concord.own_watch_permit() else {
+            return Ok(None);
+        };
+        let watched = tokio::select! {
+            biased;
+            // An event also tells the kind of the end.
+            watched = self.watch_either(listing, seen) => watched,
+            () = until_lease_ends(&listing.lease) => return Ok(None),
+        };
+        match watched {
+            Ok(change) => Ok(Some(change)),
+            // The caller tries again. Two watches would succeed after the outage too, and keep their two connections.
+            Err(error) if self.concord.is_passing(&error) && error.kind() != ErrorKind::Overloaded => {
+                Err(error)
+            }
+            // The history is lost, no watch is free, the token has lost one of its rights, or the node has release 0.12.0.
+            Err(_) => Ok(None),
+        }
+    }
+
+    async fn watch_either(&self, listing: &Listing, seen: &SeenMark) -> Result<Change, Error> {
+        let watch = self
+            .concord
+            .watch()
+            .pair([self.key.clone(), seen.keys.mark.clone()]);
+        // The step that has made the listing has found no mark at the same revision.
+        let opened = watch.from_revision(listing.since.next()).await;
+        let mut watcher = self.concord.check_cluster(seen.cluster_changes).and(opened)?;
+        loop {
+            let events = watcher.next().await.ok_or_else(stopped)??.events;
+            let mut of_listing = events.iter().filter(|event| event.key == self.key);
+            if let Some(end) = of_listing.find_map(|event| end_by(event, listing)) {
+                return Ok(Change::End(end));
+            }
+            if events.iter().any(|event| event.key == seen.keys.mark) {
+                return Ok(Change::Mark);
+            }
+        }
+    }
+
     /// Waits until the key no longer exists, or belongs to another process.
     pub(super) async fn end_of(&self, listing: &Listing) -> Result<End, Error> {
         let permit = self.concord.own_watch_permit();
@@ -105,7 +163,6 @@ impl Entry {
         let opened = watch.await;
         let mut watcher = self.concord.check_cluster(cluster_changes).and(opened)?;
         loop {
-            let stopped = || Error::new(ErrorKind::ShuttingDown, "the watch of the instance has stopped");
             let batch = watcher.next().await.ok_or_else(stopped)??;
             if let Some(end) = batch.events.iter().find_map(|event| end_by(event, listing)) {
                 return Ok(end);
@@ -175,7 +232,6 @@ impl Entry {
             .from_revision(seen.revision.next())
             .await;
         let mut watcher = concord.check_cluster(seen.cluster_changes).and(opened)?;
-        let stopped = || Error::new(ErrorKind::ShuttingDown, "the watch of the drain mark has stopped");
         while watcher.next().await.ok_or_else(stopped)??.events.is_empty() {}
         Ok(())
     }
@@ -185,6 +241,10 @@ impl Entry {
 pub(super) async fn until_lease_ends(lease: &OwnLease) {
     let has_ended = |error: Error| matches!(error.kind(), ErrorKind::LeaseNotFound | ErrorKind::ShuttingDown);
     while !lease.held().renewed().await.is_err_and(has_ended) {}
+}
+
+fn stopped() -> Error {
+    Error::new(ErrorKind::ShuttingDown, "the watch of the instance has stopped")
 }
 
 fn end_by(event: &WatchEvent, listing: &Listing) -> Option<End> {

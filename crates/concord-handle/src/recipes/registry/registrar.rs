@@ -19,7 +19,7 @@ use concord_core::value::Value;
 use concord_query::service::{InstanceState, Phase};
 use parking_lot::Mutex;
 
-use super::end::{End, until_lease_ends};
+use super::end::{Change, End, until_lease_ends};
 use super::state::{ATTEMPTS_MAX, DrainMark, Intent, ProcessKeys, Snapshot, keeps_changing, shortened};
 use super::{Entry, REGISTER, Registry};
 use crate::concord::{Concord, IntoValue, Leased, carried, spans, ttl_millis};
@@ -70,6 +70,8 @@ pub(super) struct SeenMark {
     pub(super) mark: Option<DrainMark>,
     pub(super) revision: Revision,
     pub(super) cluster_changes: u64,
+    /// Whether the keys of a listed process were gone at that revision. The mark then no longer matters.
+    has_ended: bool,
 }
 
 /// The key of an instance under one lease.
@@ -177,7 +179,7 @@ impl Registrar {
     /// `condition_failed` if another client has removed or replaced the instance; otherwise those of a request.
     pub async fn advance(&mut self) -> Result<(), Error> {
         if self.is_settled
-            && let Some(end) = self.next_change().await?
+            && let Change::End(end) = self.next_change().await?
             && !self.has_unlisted_itself(end).await?
         {
             return self.handle_end(end);
@@ -186,9 +188,25 @@ impl Registrar {
         self.settle().await
     }
 
-    /// Waits for the end of the registration. Returns `None` if its mark may have changed instead.
-    async fn next_change(&self) -> Result<Option<End>, Error> {
+    async fn next_change(&self) -> Result<Change, Error> {
+        tokio::select! {
+            biased;
+            // The shutdown itself removes the key, so it is checked first.
+            error = self.entry.concord.shutdown_begun() => Err(error),
+            change = self.watch_keys() => change,
+        }
+    }
+
+    /// Waits for the end of the registration, or for a change of its mark.
+    async fn watch_keys(&self) -> Result<Change, Error> {
         let entry = &self.entry;
+        let seen = self.seen.as_ref().filter(|seen| !seen.has_ended);
+        if let Some(listing) = &self.listing
+            && let Some(seen) = seen
+            && let Some(change) = entry.change_of_either(listing, seen).await?
+        {
+            return Ok(change);
+        }
         let end = async {
             if let Some(listing) = &self.listing {
                 return entry.end_of(listing).await;
@@ -200,17 +218,16 @@ impl Registrar {
             Ok(End::Forgotten)
         };
         let mark = async {
-            match &self.seen {
+            match seen {
                 Some(seen) => entry.change_of_mark(seen).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             biased;
-            // The shutdown itself removes the key, so it is checked first. After an end, the mark no longer matters.
-            error = entry.concord.shutdown_begun() => Err(error),
-            end = end => end.map(Some),
-            changed = mark => changed.map(|()| None),
+            // After an end, the mark no longer matters.
+            end = end => end.map(Change::End),
+            changed = mark => changed.map(|()| Change::Mark),
         }
     }
 
@@ -344,14 +361,17 @@ impl Registrar {
         for _ in 0..ATTEMPTS_MAX {
             let cluster_changes = self.entry.concord.cluster_changes();
             let snapshot = keys.read(&self.entry.concord).await?;
+            let has_ended =
+                self.listing.is_some() && snapshot.state.is_none() && keys.own(&snapshot).is_none();
             self.seen = Some(SeenMark {
                 keys: keys.clone(),
                 mark: snapshot.mark.as_ref().map(DrainMark::of),
                 revision: snapshot.revision,
                 cluster_changes,
+                has_ended,
             });
             // The lease has ended. The watch of the key tells whether it has expired, or a client has revoked it.
-            if self.listing.is_some() && snapshot.state.is_none() && keys.own(&snapshot).is_none() {
+            if has_ended {
                 return Ok(());
             }
             if self.step(lease, &keys, &snapshot).await? {

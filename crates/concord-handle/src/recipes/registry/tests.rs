@@ -1,7 +1,14 @@
-//! Tests of the registry that need an exact moment, or a node without free watches.
+//! Tests of the registry that need an exact moment, or a node that refuses watches.
+
+use std::sync::Arc;
+
+use concord_remote::http::ClientError;
+use concord_remote::{Attempt, Calls, Delivery, Link};
+use futures::stream::BoxStream;
 
 use super::*;
 use crate::Config;
+use crate::tests::link::{PATIENCE, direct};
 
 #[tokio::test]
 async fn an_entry_that_was_removed_on_purpose_is_known_without_its_history() {
@@ -42,6 +49,59 @@ async fn an_instance_stays_registered_if_the_node_has_no_free_watch() {
     let ended = tokio::time::timeout(Duration::from_secs(10), registration.ended());
     ended.await.expect("its end was not noticed");
     drop((watcher, registration));
+    db.shutdown().await.unwrap();
+}
+
+/// Like a node of 0.12.0, it cannot decode the watch of two keys.
+#[derive(Debug)]
+struct OlderNode(Arc<dyn Link>);
+
+impl Link for OlderNode {
+    fn send(&self, mut attempt: Attempt) -> BoxStream<'static, Result<Delivery, ClientError>> {
+        let keys = String::from_utf8_lossy(&attempt.call).matches("service:").count();
+        if attempt.is_watch && keys == 2 {
+            attempt.call.truncate(1);
+        }
+        self.0.send(attempt)
+    }
+}
+
+#[tokio::test]
+async fn an_instance_notices_its_mark_and_its_removal_on_an_older_node() {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    let link = Arc::new(OlderNode(direct(&db)));
+    let remote = Concord::from(Calls::over(link, vec!["node".to_owned()], PATIENCE));
+    let registry = remote.registry().ttl(Duration::from_mins(5));
+    let mut registrar = registry.registrar("web".into(), "one".into(), "x").unwrap();
+    registrar.advance().await.unwrap();
+    let mark = "@service:web#drain#one";
+    db.put(mark, "by hand").await.unwrap();
+    registrar.advance().await.unwrap();
+    assert_eq!(registrar.state(), Some(InstanceState::Drained));
+    db.delete(mark).await.unwrap();
+    registrar.advance().await.unwrap();
+    assert_eq!(registrar.state(), Some(InstanceState::Serving));
+    db.delete("service:web#one").await.unwrap();
+    let ended = registrar.advance().await.unwrap_err();
+    assert_eq!(ended.kind(), ErrorKind::ConditionFailed);
+    drop(registrar);
+    db.shutdown().await.unwrap();
+}
+
+/// The mark comes first in the history, but must not hide the end that follows it.
+#[tokio::test]
+async fn a_revocation_is_noticed_behind_a_mark() {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    let registry = db.registry().ttl(Duration::from_mins(5));
+    let mut registrar = registry.registrar("web".into(), "one".into(), "x").unwrap();
+    registrar.advance().await.unwrap();
+    let (_, lease) = registrar.listed().unwrap();
+    db.put("@service:web#drain#one", "by hand").await.unwrap();
+    db.lease_revoke(lease.id).await.unwrap();
+    registrar.advance().await.unwrap();
+    let ended = registrar.advance().await.unwrap_err();
+    assert_eq!(ended.kind(), ErrorKind::ConditionFailed);
+    drop(registrar);
     db.shutdown().await.unwrap();
 }
 

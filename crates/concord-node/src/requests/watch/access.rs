@@ -9,9 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_audit::{LateRefusals, OpenWatch, Recorder};
 use concord_auth::{Place, Principal, Read};
-use concord_core::Keys;
 use concord_core::ids::{Revision, Timestamp};
-use concord_core::key::KeyRange;
+use concord_core::key::{Key, KeyRange};
 use concord_core::mutant;
 use concord_core::view::{KeyFilter, ReadView};
 use concord_query::watch::Selector;
@@ -23,7 +22,7 @@ use crate::requests::authorizer::AuthorizedView;
 use crate::requests::authorizer::{Authorizer, Caller, KeyVisibility};
 use crate::requests::rates::shares::Share;
 
-/// The key or range that contains all watched keys, as the request states it for authorization and the audit log.
+/// The keys or the range that contains all watched keys, as the request states it for authorization and the audit log.
 #[derive(Clone, Debug)]
 pub struct Watched {
     keys: Keys,
@@ -32,12 +31,20 @@ pub struct Watched {
     is_whole: bool,
 }
 
+#[derive(Clone, Debug)]
+enum Keys {
+    One(Key),
+    Pair([Key; 2]),
+    Range(KeyRange),
+}
+
 impl Watched {
     /// Returns the keys of a selector.
     pub fn new(selector: &Selector, is_whole: bool) -> Self {
         let prefix = |prefix: &Bytes| Keys::Range(KeyRange::prefix(prefix.clone()));
         let keys = match selector {
             Selector::Key(key) => Keys::One(key.clone()),
+            Selector::Pair(keys) => Keys::Pair(keys.clone()),
             Selector::Range(range) => Keys::Range(range.clone()),
             Selector::Prefix(begins) => prefix(begins),
             Selector::Glob(glob) => prefix(glob.literal_prefix()),
@@ -50,6 +57,7 @@ impl Watched {
     pub fn read(&self) -> Read<'_> {
         match &self.keys {
             Keys::One(key) => Read::Watch(Place::Key(key.as_bytes())),
+            Keys::Pair(keys) => Read::WatchMany(keys),
             Keys::Range(range) if self.is_whole => Read::WatchAll(range),
             Keys::Range(range) => Read::Watch(Place::Range(range)),
         }

@@ -188,6 +188,38 @@ async fn a_token_without_rights_for_states_registers_as_ever_and_cannot_be_drain
     db.shutdown().await.unwrap();
 }
 
+/// Waits until the watches of a node have exactly these selectors.
+async fn until_watched(db: &Concord, expected: &[&str]) {
+    until("the keys are watched", async || {
+        let watchers = db.watchers().unwrap();
+        watchers
+            .iter()
+            .map(|one| one.selector.as_str())
+            .eq(expected.iter().copied())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_one_watch_of_an_instance_needs_the_rights_for_both_keys() {
+    const PATTERNS: [&str; 2] = ["service:web#*", "@service:web#*"];
+    const BOTH: &str = "keys service:web#a and @service:web#drain#a";
+    let (db, _dir) = open().await;
+    let one = register(&confined(&db, "one", &PATTERNS).await, "a").await;
+    until_watched(&db, &[BOTH]).await;
+    db.delete_acl("one", "@service:web#*").await.unwrap();
+    until_watched(&db, &["key service:web#a"]).await;
+    assert_eq!(one.state(), Some(InstanceState::Serving));
+
+    let other = register(&confined(&db, "other", &PATTERNS).await, "a").await;
+    soon("the replaced instance ends", one.ended()).await;
+    until_watched(&db, &[BOTH]).await;
+    db.delete_acl("other", "service:web#*").await.unwrap();
+    soon("the instance without rights ends", other.ended()).await;
+    assert_eq!(other.check().unwrap_err().kind(), ErrorKind::Forbidden);
+    db.shutdown().await.unwrap();
+}
+
 #[tokio::test]
 async fn a_failing_instance_leaves_the_list_although_the_quota_refuses_its_cause() {
     let (db, _dir) = open().await;
@@ -210,14 +242,14 @@ async fn an_instance_notices_its_drain_mark_on_a_shared_watch() {
     let cluster = Cluster::start(1).await;
     let db = Concord::connect([cluster.url(0)]).unwrap();
     let mut all = Vec::new();
-    for number in 0..20 {
+    for number in 0..40 {
         all.push(register(&db, &number.to_string()).await);
     }
     let registry = cluster.node(0).registry();
-    registry.drain("web", "19").await.unwrap();
-    until_in(&all[19], InstanceState::Drained).await;
-    registry.undrain("web", "19").await.unwrap();
-    until_in(&all[19], InstanceState::Serving).await;
+    registry.drain("web", "39").await.unwrap();
+    until_in(&all[39], InstanceState::Drained).await;
+    registry.undrain("web", "39").await.unwrap();
+    until_in(&all[39], InstanceState::Serving).await;
     db.shutdown().await.unwrap();
     cluster.stop().await;
 }
