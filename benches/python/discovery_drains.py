@@ -1,6 +1,7 @@
 """The part `drains` of discovery.py: how long a drain takes on one node, alone and beside a fleet with state keys.
 
-The drained instance is a `concord registry register`, which takes the same steps as a remote handle in Rust.
+The drained instance is a `concord registry register`, which takes the same steps as a remote handle in Rust. The
+fleet renews over HTTP, with one connection for each instance, so the part also counts the connections of that process.
 """
 
 import asyncio
@@ -11,7 +12,7 @@ import time
 import urllib.request
 
 from cluster_life import Node, cluster, wait
-from discovery_fleet import Fleet, until
+from discovery_fleet import RENEWAL_INTERVAL_S, Fleet, until
 
 ROUNDS = 50
 DRAIN = "/services/web/instances/drained/drain"
@@ -19,6 +20,20 @@ DRAIN = "/services/web/instances/drained/drain"
 
 def is_listed(node: Node) -> bool:
     return bool(node.data("GET", "/kv?prefix=service:web%23drained")["items"])
+
+
+def count_connections(node: Node) -> None:
+    wait("the instance is listed", lambda: is_listed(node))
+    # Its watch has taken over its first connection, and its first renewal opens the other one.
+    time.sleep(RENEWAL_INTERVAL_S + 1)
+    lines = (node.fetch("GET", "/metrics") or b"").decode().splitlines()
+    metrics = dict(line.split() for line in lines if line.startswith("concord_http_connections"))
+    # One connection is that of this request.
+    used = int(metrics["concord_http_connections"]) - 1
+    limit = int(metrics["concord_http_connections_max"])
+    print(f"a registered process has {used} connections, so {limit // used} of them fill the limit of {limit}")
+    if used > 2:
+        raise RuntimeError("a registered process should have two connections")
 
 
 def measure_drains(node: Node, label: str) -> None:
@@ -77,6 +92,7 @@ def run(program: str, instances: int) -> None:
         ]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
             try:
+                count_connections(node)
                 measure_drains(node, "beside one instance")
                 asyncio.run(beside_fleet(node, instances))
             finally:
