@@ -3,6 +3,12 @@
 /// The maximum number of records on one page of a query.
 pub const QUERY_LIMIT_MAX: usize = concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 
+/// The bytes up to which a sorted page grows beyond its default number of records. A node reserves as much for any page.
+pub(crate) const GROWN_PAGE_BYTES: usize = 8 << 20;
+
+/// What a record counts towards [`GROWN_PAGE_BYTES`] besides its key and its value.
+pub(crate) const GROWN_RECORD_BYTES: usize = 128;
+
 /// The maximum number of matching records that a query can skip.
 pub(crate) const QUERY_OFFSET_MAX: u64 = 100_000;
 

@@ -243,6 +243,9 @@ impl<'a> Query<'a> {
     /// Sets the maximum number of records on a page: 1,000 by default, 10,000 at most. It does not limit the total
     /// of [`Query::records`] or [`Query::all`]: [`Query::first`] does that. For [`Query::delete_where`],
     /// sets the maximum number of keys to delete, in order.
+    ///
+    /// A query that must sort its records reads all of them for each page. So without a limit, its pages after the first
+    /// one have as many records as fit into 8 MiB.
     pub fn limit(mut self, limit: usize) -> Self {
         self.limit = Some(limit);
         self.with(Step::Limit(limit))
@@ -362,9 +365,12 @@ impl<'a> Query<'a> {
     /// # Errors
     ///
     /// Those of [`Self::all`].
-    pub async fn first(self, count: usize) -> Result<QueryPage, Error> {
-        let limit = self.limit.unwrap_or(limits::SCAN_PAGE_DEFAULT).min(count.max(1));
-        let mut pages = pin!(self.limit(limit).pages());
+    pub async fn first(mut self, count: usize) -> Result<QueryPage, Error> {
+        // Any other limit would keep sorted pages from growing.
+        if count < self.limit.unwrap_or(limits::SCAN_PAGE_DEFAULT) {
+            self = self.limit(count.max(1));
+        }
+        let mut pages = pin!(self.pages());
         let none = || Error::new(ErrorKind::Unsupported, "the query has returned no page");
         let mut all = pages.try_next().await?.ok_or_else(none)?;
         while all.records.len() < count

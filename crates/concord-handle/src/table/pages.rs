@@ -11,7 +11,6 @@ use serde::de::DeserializeOwned;
 use super::{Id, KeyedRow, KeyedRows, Row, RowCursor, Rows};
 use crate::concord::{Lookup, Query, Scan};
 use crate::error::Error;
-use crate::limits::SCAN_PAGE_DEFAULT;
 
 /// All rows of a read, and the revision that they show.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +55,7 @@ macro_rules! pages {
             }
 
             /// Returns one page of up to [`Rows::limit`] rows: 1,000 by default, 10,000 at most.
+            /// Without a limit, the later pages of a sorted query can be larger: see [`Query::limit`].
             ///
             /// # Errors
             ///
@@ -79,7 +79,7 @@ macro_rules! pages {
             /// Those of the read without a revision.
             pub async fn with_revision(self) -> Result<Listed<Row<T>>, Error> {
                 let (prefix, limit) = (self.prefix, self.limit.unwrap_or(usize::MAX));
-                let mut pages = pin!(self.read.limit(limit.clamp(1, SCAN_PAGE_DEFAULT)).pages());
+                let mut pages = pin!(self.into_paged_read().pages());
                 let (mut rows, mut revision) = (Vec::new(), Revision::EMPTY);
                 while let Some(page) = pages.try_next().await? {
                     revision = page.revision;
@@ -102,6 +102,7 @@ macro_rules! pages {
             }
 
             /// Returns one page of up to [`KeyedRows::limit`] rows: 1,000 by default, 10,000 at most.
+            /// Without a limit, the later pages of a sorted query can be larger: see [`Query::limit`].
             ///
             /// # Errors
             ///

@@ -68,15 +68,20 @@ impl<'a, T: DeserializeOwned, R> Rows<'a, T, R> {
         (self.read, self.limit)
     }
 
+    /// Returns the read for all pages. Only a small total shortens them, because a limit keeps sorted pages from growing.
+    pub(super) fn into_paged_read(self) -> R {
+        match self.limit {
+            Some(limit @ ..SCAN_PAGE_DEFAULT) => (self.set_page)(self.read, limit.max(1)),
+            Some(_) | None => self.read,
+        }
+    }
+
     /// Returns a stream of the rows, which holds one page in memory. It continues after the error of a record that does
     /// not fit `T`.
     pub fn stream(self) -> impl Stream<Item = Result<Row<T>, Error>> + Send + use<'a, T, R> {
         let (prefix, limit) = (self.prefix, self.limit.unwrap_or(usize::MAX));
-        let read = match limit {
-            1..SCAN_PAGE_DEFAULT => (self.set_page)(self.read, limit),
-            _ => self.read,
-        };
-        (self.records)(read)
+        let records = self.records;
+        records(self.into_paged_read())
             .try_filter(move |record| ready(record.key.as_bytes().starts_with(prefix.as_bytes())))
             .take(limit)
             .map(move |record| Row::read(prefix, &record?))

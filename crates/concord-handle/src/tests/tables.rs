@@ -1,11 +1,13 @@
 //! Tests of counts, bulk reads, additions, watches and mirrors of tables, on every kind of handle.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::try_join_all;
 
-use super::link::{open, remote};
+use super::link::{open, remote, remote_with};
 use crate::blocking::{self, Wait as _, WaitEach as _};
 use crate::watch::ChangeKind;
 use crate::{Concord, Config, Error};
@@ -51,6 +53,38 @@ async fn rows_are_counted_read_together_and_cleared() {
         Ok(())
     })
     .await;
+}
+
+/// Each request reads all rows.
+#[tokio::test]
+async fn every_listing_of_sorted_rows_takes_two_requests() -> Result<(), Error> {
+    let node = open().await;
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&requests);
+    let db = remote_with(&node, move |attempt| {
+        counter.fetch_add(usize::from(!attempt.call.is_empty()), Ordering::Relaxed);
+        std::future::ready(())
+    });
+    for first in (0..2_500_u32).step_by(500) {
+        let rows = (first..first + 500).map(|number| (format!("n:{number}"), number));
+        node.put_many(rows).await?;
+    }
+    let check = |values: Vec<u32>| {
+        assert!(values.into_iter().eq(0..2_500));
+        assert_eq!(requests.swap(0, Ordering::Relaxed), 2);
+    };
+    let table = db.table::<u32>("n:");
+    let rows = || table.query().order_by("value");
+    let values = |rows: Vec<crate::table::Row<u32>>| rows.into_iter().map(|row| row.value).collect();
+    check(values(rows().await?));
+    check(values(rows().limit(2_500).await?));
+    check(values(rows().with_revision().await?.rows));
+
+    let query = || db.query().prefix("n:").order_by("value");
+    assert_eq!(query().all().await?.scanned, 2 * 2_500);
+    assert_eq!(query().first(2_400).await?.scanned, 2 * 2_500);
+    assert_eq!(query().limit(1_000).all().await?.scanned, 3 * 2_500);
+    node.shutdown().await
 }
 
 #[tokio::test]

@@ -76,8 +76,8 @@ pub(crate) struct QueryBody {
     order: Option<Order>,
     /// Skip this number of matching records.
     offset: Option<u64>,
-    /// The number of records on a page, 1 to 10,000. Default: 1,000. For a delete: the maximum number of keys.
-    /// Default: all.
+    /// The number of records on a page, 1 to 10,000. Default: 1,000, but up to 8 MiB after the first page if the records
+    /// must be sorted. For a delete: the maximum number of keys. Default: all.
     limit: Option<u64>,
     /// Continue after an earlier page: its `next_cursor`. The other fields must be the same.
     cursor: Option<String>,

@@ -6,6 +6,7 @@ use concord_core::filter::{Filter, KeyTest};
 use concord_core::glob::Glob;
 use concord_core::index::Extractor;
 use concord_core::key::KeyRange;
+use concord_core::options::SCAN_PAGE_DEFAULT;
 use concord_core::view::Direction;
 
 use super::project::Field;
@@ -28,6 +29,8 @@ pub struct Query {
     pub(super) direction: Direction,
     pub(super) offset: u64,
     pub(super) limit: usize,
+    /// Whether the caller has chosen the limit, so that no page may exceed it.
+    pub(super) has_limit: bool,
     pub(super) fields: Vec<Field>,
     pub(super) max_scanned: u64,
     pub(super) parameters: Parameters,
@@ -95,10 +98,22 @@ impl Query {
             direction: Direction::Ascending,
             offset: 0,
             limit,
+            has_limit: true,
             fields: Vec::new(),
             max_scanned: QUERY_SCANNED_DEFAULT,
             parameters: Parameters::new(),
             times: Vec::new(),
+        }
+    }
+
+    /// Returns a query for all records whose caller sets no limit. Its pages have 1,000 records. If the records must be
+    /// sorted, the pages after the first one grow to 8 MiB, because each of them reads all records.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_limit() -> Self {
+        Self {
+            has_limit: false,
+            ..Self::all(SCAN_PAGE_DEFAULT)
         }
     }
 
@@ -222,6 +237,7 @@ impl Query {
     /// Sets the maximum number of records on a page.
     pub const fn limit(&mut self, limit: usize) {
         self.limit = limit;
+        self.has_limit = true;
     }
 
     /// Sets the maximum number of records that one request scans.

@@ -17,7 +17,7 @@ use super::project::projected;
 use super::times::text_time;
 use super::ways::{Order, Race, Way, readable};
 use super::{InvalidQuery, OrderBy, Query, QueryCursor};
-use crate::limits::{PASSED_A_SCANNED, STEPS_BETWEEN_LOOKS};
+use crate::limits::{GROWN_PAGE_BYTES, GROWN_RECORD_BYTES, PASSED_A_SCANNED, STEPS_BETWEEN_LOOKS};
 
 /// What a query returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,6 +196,8 @@ pub(super) struct Run<'a, 'q> {
     passed: u64,
     records: Vec<Record>,
     bytes: usize,
+    /// Whether the page may have more records than the limit of the query.
+    may_grow: bool,
     /// The position of the last returned or skipped record, where the next page continues.
     last: Option<(Vec<u8>, Vec<u8>)>,
     /// Whether the run has moved that position.
@@ -256,6 +258,7 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
             passed: 0,
             records: Vec::new(),
             bytes: 0,
+            may_grow: false,
             last: None,
             has_advanced: false,
             is_more: false,
@@ -526,7 +529,11 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
         };
         // It keeps as many records as the page needs, and one more.
         let skip = usize::try_from(self.skip).unwrap_or(usize::MAX);
-        let most = skip.saturating_add(query.limit).saturating_add(1);
+        let page = match self.may_grow {
+            true => GROWN_PAGE_BYTES / GROWN_RECORD_BYTES,
+            false => skip.saturating_add(query.limit),
+        };
+        let most = page.saturating_add(1);
         let mut sorter = Sorter::new(order, self.view.arithmetic(), query.direction, most);
         let Some((value, key)) = &self.after else {
             return Ok(Group { value: None, sorter });
@@ -627,6 +634,8 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
 
     /// Sorts records that arrive in another order. Keeps only as many as the page needs, and one more.
     fn sort(&mut self, access: &Access) -> Result<(), ViewError> {
+        // Each page reads all records, so a caller that continues gets as many as fit. Most callers want only the first page.
+        self.may_grow = !self.query.has_limit && self.after.is_some() && self.skip == 0;
         let mut sorter = self.first_group()?.sorter;
         let query = self.query;
         self.each(access, self.whole(), |run, candidate| {
@@ -658,12 +667,18 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
         while let Some((value, record)) = sorter.pop() {
             self.accept(&record)?;
             self.advance(&value, record.key());
+            // Selected fields can be costly, so a page does not grow after the deadline.
+            self.may_grow = self.may_grow && !self.is_late();
         }
         ControlFlow::Continue(())
     }
 
     fn is_full(&self) -> bool {
-        self.records.len() >= self.query.limit || self.bytes >= SCAN_PAGE_BYTES
+        let count = self.records.len();
+        if self.may_grow && self.bytes + count * GROWN_RECORD_BYTES < GROWN_PAGE_BYTES {
+            return false;
+        }
+        count >= self.query.limit || self.bytes >= SCAN_PAGE_BYTES
     }
 
     fn push(&mut self, record: &RecordRef<'_>) {

@@ -4,6 +4,7 @@ mod orders;
 mod packed;
 mod plans;
 mod properties;
+mod sorted_pages;
 mod ways;
 mod whole_values;
 

@@ -5,7 +5,6 @@ use concord_core::key::KeyRange;
 use concord_query::query::Query;
 
 use crate::error::Error;
-use crate::limits;
 
 /// One call of a method of the builder.
 #[derive(Clone, Debug)]
@@ -53,7 +52,7 @@ concord_core::wire_enums! {
 
 /// Returns the query, or the error of the first invalid step.
 pub(in crate::concord) fn compile(steps: &[Step]) -> Result<Query, Error> {
-    let mut query = Query::all(limits::SCAN_PAGE_DEFAULT);
+    let mut query = Query::without_limit();
     for step in steps {
         if let Step::Bind(name, constant) = step {
             query.parameters().bind(name, constant)?;
