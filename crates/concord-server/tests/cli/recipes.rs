@@ -180,6 +180,7 @@ async fn a_command_is_ended_when_its_lock_is_lost() {
         let mut error = String::new();
         std::io::Read::read_to_string(&mut held.child.stderr.take().unwrap(), &mut error).unwrap();
         assert!(error.contains("lease_not_found"), "{error}");
+        assert!(error.contains("its key was deleted"), "{error}");
     }
 }
 

@@ -167,7 +167,8 @@ impl Holding for Held {
         let failure = self.guard.renewal_failure();
         let cause = match &failure {
             Some(failure) => format!("its lease could not be renewed: {failure}"),
-            None => "its lease ended".to_owned(),
+            // Both delete the key. A request to tell them apart would delay the end of the job.
+            None => "its key was deleted, or its lease has ended".to_owned(),
         };
         let message = format!("{} is no longer held: {cause}", self.guard.name());
         Loss {
