@@ -171,12 +171,16 @@ async fn a_delayed_attempt_of_a_refused_request_writes_nothing() {
     store.db.ensure_index("late", "$.n").await.unwrap();
     let body = body.replace("{revision}", &store.db.revision().to_string());
     let request = Request::of(&Case::parse(&format!("x post txn {body}")), &store);
-    let delayed = request.send(&store, Some(&id)).await;
+    let delayed = request.clone().send(&store, Some(&id)).await;
     assert!(
         delayed.text.contains(r#""may_have_written":false"#),
         "{}",
         delayed.text
     );
     assert!(!store.db.exists("n").await.unwrap().data);
+    let advice = r#""advice":"send the same request with a new write id""#;
+    assert!(delayed.text.contains(advice), "{}", delayed.text);
+    let repeated = request.send(&store, Some(&store.write_id().await)).await;
+    assert!(store.db.exists("n").await.unwrap().data, "{}", repeated.text);
     store.db.shutdown().await.unwrap();
 }

@@ -27,6 +27,7 @@ pub(crate) fn refused_before() -> Error {
     Error::invalid_request(
         "an earlier attempt with this write id was refused, and nothing was written: use a new id to repeat it",
     )
+    .with("write_id", "refused".to_owned())
 }
 
 impl Concord {

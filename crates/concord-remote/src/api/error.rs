@@ -74,6 +74,10 @@ impl ErrorDetails {
         if error.details().any(|(name, _)| name == "cursor") {
             return "send the request again with this cursor to continue, or narrow it";
         }
+        // An earlier attempt was refused under this id. The request itself may be correct.
+        if error.details().any(|(name, _)| name == "write_id") {
+            return "send the same request with a new write id";
+        }
         // The usual advice for a timeout says that nothing was written.
         if error.kind() == ErrorKind::Timeout && error.may_have_written() {
             return "try again, or allow more time; an earlier step of the request has written";
