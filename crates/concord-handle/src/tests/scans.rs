@@ -52,9 +52,10 @@ async fn a_short_scan_moves_only_if_its_own_page_is_costly() {
         assert!(stays_on_thread(scan("own:small:")));
         assert!(stays_on_thread(scan("own:large:").keys_only()));
         assert!(stays_on_thread(scan("own:large:").limit(1)));
+        assert!(stays_on_thread(scan("own:large:").count()));
 
         assert!(!stays_on_thread(scan("own:large:")));
-        assert!(!stays_on_thread(scan("own:small:").count()));
+        assert!(!stays_on_thread(scan("own:small:").count().revision(before)));
         assert!(!stays_on_thread(scan("own:small:").limit(SCAN_PAGE_DEFAULT + 1)));
         assert!(!stays_on_thread(scan("own:small:").revision(before)));
 
@@ -68,6 +69,7 @@ async fn a_short_scan_moves_only_if_its_own_page_is_costly() {
     }
     // These can pass any number of hidden keys, or seek once for each ACL.
     assert!(!stays_on_thread(limited.scan().prefix("some:")));
+    assert!(!stays_on_thread(limited.scan().prefix("some:").count()));
     assert!(!stays_on_thread(limited.scan().keys_only()));
     db.shutdown().await.unwrap();
 }

@@ -160,10 +160,9 @@ pub(in crate::concord) async fn listing_view(
 }
 
 /// Returns whether a scan needs no filter, and visits so few keys that it delays no other task of the runtime. `past` is the
-/// revision that it asks for.
+/// revision that it asks for. A count of the present visits no key.
 fn is_short(seen: &AuthorizedView, request: &ScanRequest, past: Option<Revision>) -> bool {
-    request.output != ScanOutput::Count
-        && request.limit <= limits::SCAN_PAGE_DEFAULT
+    request.limit <= limits::SCAN_PAGE_DEFAULT
         && past.is_none_or(|past| past == seen.view().revision())
         && seen.filter_in(&request.range).is_none()
 }
