@@ -285,6 +285,7 @@ impl NewJob {
                 Ok(false) | Err(_) => return Ok(edits),
             }
         }
+        tx.note_job_state(job.clone(), self.waiting.clone());
         edits.push((job, Some(self.value.clone())));
         edits.push((self.waiting.clone(), Some(self.state.clone())));
         Ok(edits)

@@ -252,8 +252,7 @@ pub(super) async fn find_in(tx: &Tx, keys: &Keys, id: &str) -> Result<Option<(Jo
     if !tx.has(job.clone()).await? {
         return Ok(None);
     }
-    let has_id = |key: &Key| keys.parse(WAITING, key.as_bytes()).1 == id;
-    if let Some(key) = tx.find_put(&keys.range(WAITING), has_id) {
+    if let Some(key) = tx.job_state(&job) {
         return Ok(Some((JobState::Waiting, key)));
     }
     // I5: the index shows a later revision. The closure may end without a commit, so no compare can be relied on.

@@ -50,6 +50,7 @@ use super::any::{id_text, parse_id};
 use super::{Id, TakesId, encode};
 use crate::concord::{Concord, Operation, request_memory, ttl_millis};
 use crate::error::{Error, ErrorKind};
+use crate::limits::TRANSACTION_PARTS_MAX;
 
 /// A key with its encoded value, or with `None` for a delete.
 pub(crate) type Edit = (Key, Option<Value>);
@@ -331,12 +332,20 @@ impl Tx {
         state.is_compacted || state.is_outdated
     }
 
-    /// Returns the first of the selected keys in a range that this attempt has put.
-    pub(crate) fn find_put(&self, range: &KeyRange, is_selected: impl Fn(&Key) -> bool) -> Option<Key> {
+    /// Takes note of the key at which this attempt puts the state of a job. `job` is the key of its value.
+    pub(crate) fn note_job_state(&self, job: Key, key: Key) {
+        let mut state = self.state.lock();
+        // Beyond this limit, the attempt fails.
+        if state.job_states.len() <= TRANSACTION_PARTS_MAX {
+            state.job_states.insert(job, key);
+        }
+    }
+
+    /// Returns that key, unless this attempt has deleted it since.
+    pub(crate) fn job_state(&self, job: &Key) -> Option<Key> {
         let state = self.state.lock();
-        let mut put =
-            within(&state.writes, range).filter(|(_, write)| matches!(write.change, Change::Put(_)));
-        put.find(|(key, _)| is_selected(key)).map(|(key, _)| key.clone())
+        let key = state.job_states.get(job)?;
+        matches!(state.writes.get(key)?.change, Change::Put(_)).then(|| key.clone())
     }
 
     /// Returns the stored record of a key that this attempt has read.

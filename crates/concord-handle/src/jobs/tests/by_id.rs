@@ -178,6 +178,35 @@ async fn a_transaction_cancels_only_with_its_commit_and_follows_a_job_that_moves
     db.shutdown().await.unwrap();
 }
 
+#[tokio::test]
+async fn a_transaction_replaces_and_cancels_its_own_jobs() {
+    let db = open().await;
+    let (queue, other) = (db.queue::<u32>("q"), db.queue::<u32>("other"));
+    queue.enqueue(&0).id("a").await.unwrap();
+    let changed = db.transaction(async |tx| {
+        for hours in 1..=3 {
+            for (queue, id) in [(&queue, "a"), (&queue, "b"), (&other, "a")] {
+                tx.enqueue(queue, &hours)
+                    .id(id)
+                    .after(HOUR * hours)
+                    .replace()
+                    .await?;
+            }
+        }
+        tx.cancel(&queue, "b").await?;
+        let unnamed = tx.enqueue(&queue, &4).await?;
+        tx.cancel(&queue, &unnamed.id).await?;
+        tx.cancel_if_exists(&queue, "b").await
+    });
+    assert_eq!(changed.await.unwrap(), None);
+    for queue in [&queue, &other] {
+        let job = queue.get("a").await.unwrap().unwrap();
+        assert_eq!(queue.value_of(&job).unwrap(), Some(3));
+    }
+    assert_eq!(db.scan().count().await.unwrap().count, 4);
+    db.shutdown().await.unwrap();
+}
+
 /// I5. The job ends after the first read of the transaction, which then writes nothing or fails.
 #[tokio::test]
 async fn a_transaction_runs_again_if_its_job_has_ended_meanwhile() {

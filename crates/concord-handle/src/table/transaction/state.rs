@@ -33,6 +33,8 @@ pub(super) struct State {
     pub(super) lookups: Vec<LookupCheck>,
     counts: Vec<(KeyRange, u64)>,
     pub(super) writes: BTreeMap<Key, Write>,
+    /// The keys of the states of enqueued jobs, by the keys of their values. The id of a job does not lead to its state.
+    pub(super) job_states: BTreeMap<Key, Key>,
     /// Whether a read has failed because the revision was compacted. The attempt is then repeated.
     pub(super) is_compacted: bool,
     /// Whether the closure has found that a row has changed since that revision. The attempt is then repeated too.
