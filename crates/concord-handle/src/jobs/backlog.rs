@@ -2,7 +2,8 @@
 //!
 //! Waiting jobs are in two lanes: those that need no clock, and those with a due time. A worker takes from both in the
 //! order in which they have become due. It passes over suspects, the jobs that were running during a crash, while it may
-//! start none, and over the jobs that [a notice](super::notices) holds back.
+//! start none, and over the jobs that [a notice](super::notices) holds back. It passes each once: the next search begins behind
+//! them, until a notice is deleted or the watch reports a job before them.
 
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::{Key, KeyRange};
@@ -25,10 +26,12 @@ pub(super) struct Backlog {
 
 struct Lane {
     range: KeyRange,
+    /// The range without the due jobs at its start that are held back.
+    rest: KeyRange,
     is_timed: bool,
     /// No job that the worker may claim is due before this time.
     next_due: Timestamp,
-    /// All jobs up to this key are due suspects.
+    /// All jobs up to this key are due suspects, or held back.
     suspects_upto: Option<Key>,
 }
 
@@ -56,7 +59,8 @@ pub(super) struct Found {
 
 impl Backlog {
     pub(super) fn new(keys: &Keys) -> Self {
-        let lane = |range, is_timed| Lane {
+        let lane = |range: KeyRange, is_timed| Lane {
+            rest: range.clone(),
             range,
             is_timed,
             next_due: NOW,
@@ -93,20 +97,23 @@ impl Backlog {
         }
     }
 
-    /// Makes the jobs that were held back count as due again, if it is time to look at them.
+    /// Causes a search if it is time to look at the jobs that were held back.
     pub(super) fn recall_held(&mut self, db: &Concord) {
-        if self.notices.next_look.take_if(|at| *at <= db.instant()).is_some() {
-            for lane in &mut self.lanes {
-                lane.next_due = NOW;
-                lane.suspects_upto = None;
-            }
+        if self.notices.take_look(db) {
+            self.recall_all();
         }
     }
 
     /// Makes the next search read both lanes.
-    #[cfg(feature = "embedded")]
     pub(super) fn recall_all(&mut self) {
         self.lanes.iter_mut().for_each(|lane| lane.next_due = NOW);
+    }
+
+    /// Makes the next search read the notices again, and the jobs that they have held back.
+    pub(super) fn forget_notices(&mut self) {
+        if !self.notices.is_empty() {
+            *self = Self::new(&self.keys);
+        }
     }
 
     /// Takes note of a waiting job that a watch has reported.
@@ -119,6 +126,10 @@ impl Backlog {
             .filter(|lane| lane.range.contains(record.key.as_bytes()))
         {
             lane.next_due = lane.next_due.min(lane.due_at(keys, record));
+            if record.key.as_bytes() < lane.rest.start() {
+                let from_job = KeyRange::from(record.key.clone().into_bytes());
+                lane.rest = lane.range.intersection(&from_job);
+            }
             let is_passed = lane
                 .suspects_upto
                 .as_ref()
@@ -131,6 +142,9 @@ impl Backlog {
 
     /// Returns the jobs for the next claim. If there are none, it notes when the first one is due.
     pub(super) async fn find(&mut self, db: &Concord, demand: Demand) -> Result<Found, Error> {
+        if self.notices.has_lost_one(db, &self.keys, demand.seen).await? {
+            self.forget_notices();
+        }
         let (keys, wanted) = (&self.keys, demand.jobs.min(TXN_OPERATIONS_MAX));
         // Workers that all took the first jobs would conflict. So each starts at a random one of the first few.
         let window = (wanted * (demand.workers.max(1) * 2 - 1)).min(SCAN_PAGE_DEFAULT);
@@ -165,7 +179,7 @@ impl Lane {
         }
     }
 
-    /// Returns the first due jobs.
+    /// Returns the first due jobs that are not held back.
     async fn read_due(
         &mut self,
         db: &Concord,
@@ -174,31 +188,41 @@ impl Lane {
         demand: Demand,
         window: usize,
     ) -> Result<Vec<Record>, Error> {
-        let (mut range, limit) = match self.suspects_upto.as_ref().filter(|_| !demand.takes_suspect) {
-            Some(upto) => (after(&self.range, upto), window.max(TXN_OPERATIONS_MAX)),
-            None => (self.range.clone(), window),
+        let skips_suspects = !demand.takes_suspect && self.suspects_upto.is_some();
+        let mut limit = match skips_suspects {
+            true => window.max(TXN_OPERATIONS_MAX),
+            false => window,
         };
-        let mut records = loop {
-            let scan = db.scan().within(range.clone()).limit(limit);
-            let mut page = scan.eventual().min_revision(demand.seen).await?;
-            let last = page.records.last().map(|last| last.key.clone());
-            notices
-                .hold_back(db, keys, demand.seen, &mut page.records)
-                .await?;
-            match last {
-                // Jobs that are held back must not delay those behind them.
-                Some(last) if page.records.is_empty() => range = after(&range, &last),
-                Some(_) | None => break page.records,
+        loop {
+            let range = match &self.suspects_upto {
+                Some(upto) if skips_suspects => after(&self.rest, upto),
+                Some(_) | None => self.rest.clone(),
+            };
+            let scan = db.scan().within(range).limit(limit);
+            let mut records = scan.eventual().min_revision(demand.seen).await?.records;
+            let first_due = records.first().map_or(NEVER, |first| self.due_at(keys, first));
+            if self.is_timed && !records.is_empty() {
+                // I31: the clock is read after the jobs, so the leader has shown their due times while they were waiting.
+                let now = db.read_clock().await?;
+                records.retain(|record| self.due_at(keys, record) <= now);
             }
-        };
-        let first_due = records.first().map_or(NEVER, |first| self.due_at(keys, first));
-        if self.is_timed && !records.is_empty() {
-            // I31: the clock is read after the jobs, so the leader has shown their due times while they were waiting.
-            let now = db.read_clock().await?;
-            records.retain(|record| self.due_at(keys, record) <= now);
+            // A held job that is not due ends the search too, because new jobs would often sort before it.
+            let Some(last) = records.last().map(|last| last.key.clone()) else {
+                self.next_due = first_due;
+                return Ok(records);
+            };
+            notices.hold_back(db, keys, demand.seen, &mut records).await?;
+            if !records.is_empty() {
+                self.next_due = NOW;
+                return Ok(records);
+            }
+            // Jobs that are held back must not delay those behind them.
+            match skips_suspects {
+                true => self.suspects_upto = Some(last),
+                false => self.rest = after(&self.rest, &last),
+            }
+            limit = (limit * 2).min(SCAN_PAGE_DEFAULT);
         }
-        self.next_due = if records.is_empty() { first_due } else { NOW };
-        Ok(records)
     }
 
     /// Moves the suspects before the first other job to `passed`, unless the worker takes one.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use concord_core::ids::{LeaseId, Revision, Timestamp};
 use concord_query::queue::{PAUSED, SCHEDULE, STOPPED, WAITING, WORKER};
-use futures::stream::{self, BoxStream};
+use futures::stream::{self, Select};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use super::schedule::Ticker;
 use super::stored::{Keys, NEVER, NOW};
 use crate::concord::Concord;
 use crate::error::Error;
-use crate::watch::{ChangeKind, WatchBatch};
+use crate::watch::{ChangeKind, WatchBatch, Watcher};
 
 /// How often a worker reads the claims without a cause. No watch reports one that an undo has brought back.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
@@ -32,7 +32,8 @@ pub(super) struct Monitor {
     keys: Keys,
     /// The lease whose cancelled claims cause a sweep.
     lease: Option<LeaseId>,
-    changes: Option<BoxStream<'static, Batch>>,
+    /// The watch of added keys, and that of lost workers.
+    changes: Option<Box<Select<Watcher, Watcher>>>,
     /// The newest revision that the worker knows of.
     pub(super) seen: Revision,
     pub(super) workers: usize,
@@ -68,7 +69,7 @@ impl Monitor {
             let upto_pause = |part| db.watch().between(keys.of(part, ""), keys.of(PAUSED, "\0"));
             let added = upto_pause(SCHEDULE).kinds(&[ChangeKind::Put]);
             let lost = upto_pause(WORKER).kinds(&[ChangeKind::Delete, ChangeKind::Expire]);
-            self.changes = Some(stream::select(added.whole().await?, lost.await?).boxed());
+            self.changes = Some(Box::new(stream::select(added.whole().await?, lost.await?)));
             self.next_sweep = None;
         }
         Ok(())
@@ -90,6 +91,18 @@ impl Monitor {
         self.backlog = Backlog::new(&self.keys);
         self.ticker.forget();
         self.next_sweep = Some(db.instant() + SWEEP_INTERVAL);
+    }
+
+    /// Makes the next search find every job that can be claimed at this revision, even if the watch is behind it.
+    #[cfg(feature = "embedded")]
+    pub(super) fn recall_upto(&mut self, revision: Revision) {
+        self.seen = self.seen.max(revision);
+        let added = self.changes.as_ref().map(|changes| changes.get_ref().0);
+        if added.and_then(Watcher::complete) < Some(revision) {
+            // A job that is not reported yet may lie among those that were passed.
+            self.backlog.forget_notices();
+        }
+        self.backlog.recall_all();
     }
 
     /// Returns the leader's time, or [`NOW`] if nothing waits for one.
@@ -160,7 +173,7 @@ impl Monitor {
                 Some(record) if keys.rest(WAITING, key).is_some() => self.backlog.note(record),
                 Some(record) if keys.rest(SCHEDULE, key).is_some() => self.ticker.note(record),
                 Some(_) if keys.rest(STOPPED, key).is_some() => {
-                    self.backlog.notices.note_notice();
+                    self.backlog.notices.note_notice(keys, &event.key);
                     if self.lease == Some(LeaseId::new(keys.parse(STOPPED, key).0)) {
                         self.has_notices = true;
                         self.next_sweep = None;
@@ -169,5 +182,12 @@ impl Monitor {
                 Some(_) | None => self.next_sweep = None,
             }
         }
+        if !batch.is_complete() {
+            // I31: the rest of the revision may have the notice for one of its jobs, so the next search reads the notices.
+            self.backlog = Backlog::new(keys);
+        }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use concord_remote::http::ClientError;
@@ -99,6 +100,31 @@ impl Link for Older {
             attempt.call = vec![127_u8].into();
         }
         self.0.send(attempt)
+    }
+}
+
+/// Returns a remote handle, and the number of bytes in its answers.
+pub(crate) fn remote_metered(db: &Concord) -> (Concord, Arc<AtomicUsize>) {
+    let bytes = Arc::new(AtomicUsize::new(0));
+    let link = Arc::new(Metered(direct(db), Arc::clone(&bytes)));
+    (Calls::over(link, vec!["node".to_owned()], PATIENCE).into(), bytes)
+}
+
+#[derive(Debug)]
+struct Metered(Arc<dyn Link>, Arc<AtomicUsize>);
+
+impl Link for Metered {
+    fn send(&self, attempt: Attempt) -> BoxStream<'static, Result<Delivery, ClientError>> {
+        let bytes = Arc::clone(&self.1);
+        let count = move |delivery: &Result<Delivery, ClientError>| {
+            if let Ok(Delivery {
+                answer: Ok(answer), ..
+            }) = delivery
+            {
+                bytes.fetch_add(answer.len(), Ordering::Relaxed);
+            }
+        };
+        self.0.send(attempt).inspect(count).boxed()
     }
 }
 

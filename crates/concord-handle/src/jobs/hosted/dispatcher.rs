@@ -217,8 +217,7 @@ impl Dispatcher {
         }
         let pause = pool.db.exists(pool.keys.of(PAUSED, "")).await?;
         self.monitor.is_paused = pause.data;
-        self.monitor.seen = self.monitor.seen.max(pause.revision);
-        self.monitor.backlog.recall_all();
+        self.monitor.recall_upto(pause.revision);
         Ok(true)
     }
 }
