@@ -6,19 +6,19 @@
 use std::env::{self, VarError};
 use std::path::PathBuf;
 
+const SOURCE: &str = "src/allocator.c";
+
 fn main() -> Result<(), VarError> {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-changed={SOURCE}");
     // MSVC must compile the source as C++, so it keeps the build of `libmimalloc-sys`.
     if env::var("CARGO_CFG_TARGET_ENV")? == "msvc" {
         return Ok(());
     }
     let headers = PathBuf::from(env::var("DEP_MIMALLOC_INCLUDE_DIR")?);
-    let source = headers.with_file_name("src");
+    let sources = headers.with_file_name("src");
     let mut build = cc::Build::new();
-    build
-        .file(source.join("static.c"))
-        .include(headers)
-        .include(source);
+    build.file(SOURCE).include(headers).include(sources);
     build.define("MI_ENABLE_LARGE_PAGES", "0");
     // With MIMALLOC_VERBOSE=1, the program prints this name after the version of mimalloc.
     build.define("MI_CMAKE_BUILD_TYPE", "no_large_pages");
