@@ -105,7 +105,8 @@ def print_idle(process: int, file: Path, seconds: float) -> None:
     state = "unchanged" if identity(file) == old else "REPLACED"
     print(f"  idle for {seconds:g} s: {written} bytes written to disk, file {state}")
     now, peak = (number_in(process, "status", field) / 1024 for field in ("VmRSS", "VmHWM"))
-    print(f"  memory of mirror: {now:.1f} MiB, at most {peak:.1f} MiB")
+    private = number_in(process, "status", "RssAnon") / 1024
+    print(f"  memory of mirror: {now:.1f} MiB, of which {private:.1f} MiB are private, at most {peak:.1f} MiB")
 
 
 def print_times(what: str, seconds: list[float]) -> None:

@@ -2,6 +2,7 @@
 //!
 //! `unix` and `windows` have the same items. The first says what they do, the second how Windows differs.
 
+pub(crate) mod huge_pages;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]

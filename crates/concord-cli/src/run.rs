@@ -26,19 +26,30 @@ use crate::directory;
 use crate::error::CliError;
 use crate::etcd;
 use crate::node::{NodeCommand, StartCommand};
+use crate::os::huge_pages;
 use crate::output::{self, Out};
 use crate::session::Session;
 use concord_auth::without_secrets;
 use concord_kv::interface::directory::check_other_views;
 
+/// The commands that usually keep running, and so get no huge pages. All others end sooner with them.
+const LASTING_COMMANDS: [&str; 9] = [
+    "start", "serve", "etcd", "mirror", "lock", "campaign", "register", "watch", "consume",
+];
+
 /// Runs the command line of this process, and breaks with its exit code. A command that runs a node is returned to the
 /// caller instead. `has_etcd` tells whether the caller can serve the etcd API.
 pub fn main(has_etcd: bool) -> ControlFlow<ExitCode, NodeCommand> {
+    // The parser would already take huge pages. Another command with such an argument only starts a little later.
+    if own_words().any(|word| LASTING_COMMANDS.iter().any(|name| word == *name)) {
+        huge_pages::suspend();
+    }
     // The flags of etcd have the forms of Go, which the parser of the other commands does not read.
     let outcome = match etcd::arguments(std::env::args_os()) {
         Some(arguments) => run_etcd(arguments, has_etcd).map_err(|error| print_error(&error, false)),
         None => parse_and_run(),
     };
+    huge_pages::restore();
     match outcome {
         Ok(Some(command)) => ControlFlow::Continue(command),
         Ok(None) => ControlFlow::Break(ExitCode::SUCCESS),
@@ -61,15 +72,7 @@ fn parse_and_run() -> Result<Option<NodeCommand>, ExitCode> {
         return Err(code);
     }
     crate::os::prepare_terminal();
-    let mut shape = shape();
-    let matches = shape
-        .try_get_matches_from_mut(std::env::args_os())
-        .unwrap_or_else(|error| {
-            exit(&args::suggest_separator(args::suggest_command(
-                fitted_help(error),
-                &shape,
-            )))
-        });
+    let (mut shape, matches) = parse_shortened().unwrap_or_else(parse_whole);
     args::check_values(&mut shape, &matches, std::env::args_os()).unwrap_or_else(|error| exit(&error));
     let Cli {
         mut before,
@@ -98,6 +101,31 @@ fn parse_and_run() -> Result<Option<NodeCommand>, ExitCode> {
     let withheld = client.as_ref().and_then(|client| client.withheld_context.clone());
     run(command, client)
         .map_err(|error| print_error(&context::with_hint(error, withheld.as_deref()), as_json))
+}
+
+fn parse_shortened() -> Option<(clap::Command, ArgMatches)> {
+    let mut shape = args::without_empty_variables(args::shortened(own_words())?);
+    let matches = shape.try_get_matches_from_mut(std::env::args_os()).ok()?;
+    Some((shape, matches))
+}
+
+/// Ends the process after an error or the help.
+fn parse_whole() -> (clap::Command, ArgMatches) {
+    let mut shape = shape();
+    let matches = shape
+        .try_get_matches_from_mut(std::env::args_os())
+        .unwrap_or_else(|error| {
+            exit(&args::suggest_separator(args::suggest_command(
+                fitted_help(error),
+                &shape,
+            )))
+        });
+    (shape, matches)
+}
+
+/// Returns the arguments of this process, without a command that it starts.
+fn own_words() -> impl Iterator<Item = OsString> {
+    std::env::args_os().skip(1).take_while(|word| word != "--")
 }
 
 fn shape() -> clap::Command {

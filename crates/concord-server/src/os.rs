@@ -31,4 +31,6 @@ pub(crate) fn fit_allocator_to(_: Option<u64>) {}
 
 /// Only Linux gives a process huge pages by itself.
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn delay_huge_pages(_: &tokio::runtime::Runtime, _: &std::path::Path) {}
+pub(crate) fn delay_huge_pages(_: &std::path::Path) -> std::future::Ready<()> {
+    std::future::ready(())
+}

@@ -1,7 +1,7 @@
 //! Parses every documented form, and rejects invalid combinations.
 
-use clap::CommandFactory;
 use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches as _};
 
 use super::*;
 
@@ -155,6 +155,33 @@ fn an_import_ignores_no_option() {
 fn every_command_reads_its_documented_form() {
     for line in FORMS {
         assert!(parse(line).is_ok(), "{line}: {:?}", parse(line).err());
+    }
+}
+
+#[test]
+fn the_shortened_program_reads_a_line_like_the_whole_one_or_refuses_it() {
+    let read = |line: &str| {
+        let words = line.split_whitespace();
+        let program = shortened(words.clone().map(Into::into))?;
+        let matches = program.try_get_matches_from(words).ok()?;
+        Some(format!("{:?}", Cli::from_arg_matches(&matches).unwrap()))
+    };
+    for line in [
+        "concord run --prefix a/ --optional-prefix b/ --cache c -- web --port 80",
+        "concord --endpoints a:1 --timeout 1s mirror a.json --prefix a/ --once -- reload",
+        "concord mirror a.cfg --key run --dir data",
+        "concord lock list --prefix job",
+        "concord lock list -- true",
+    ] {
+        assert_eq!(read(line), Some(format!("{:?}", parse(line).unwrap())), "{line}");
+    }
+    for line in [
+        "concord get run",
+        "concord --context run",
+        "concord --context run status",
+        "concord run --help",
+    ] {
+        assert_eq!(read(line), None, "{line}");
     }
 }
 

@@ -12,6 +12,8 @@ use concord_kv::OpenError;
 use concord_kv::error::OpenErrorKind;
 use concord_kv::interface::directory::StartServer;
 
+use crate::os::huge_pages;
+
 const OUTPUT_BYTES_MAX: u64 = 16 << 10;
 /// How the report of an error begins. Its code follows.
 const REPORT: &str = "concord: ";
@@ -48,7 +50,7 @@ fn run(program: &Path, directory: &Path) -> io::Result<Option<String>> {
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
-    let mut child = command.spawn()?;
+    let mut child = huge_pages::with_original(|| command.spawn())?;
     let mut printed = Vec::new();
     let errors = child.stderr.take().expect("standard error is a pipe");
     errors.take(OUTPUT_BYTES_MAX).read_to_end(&mut printed)?;

@@ -155,12 +155,13 @@ fn run_server(
     if let Err(error) = raise_open_files_max() {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
+    let huge_pages = os::delay_huge_pages(path);
     let runtime = runtime_builder(stated_memory)
         .enable_all()
         .thread_name("concord")
         .build();
     let runtime = runtime.map_err(|error| CliError::io("cannot start", error))?;
-    os::delay_huge_pages(&runtime, path);
+    runtime.spawn(huge_pages);
     runtime.spawn(Arc::clone(directory).exit_when_deleted());
     let served = runtime.block_on(async {
         let concord = Concord::open(settings.config.clone()).await?;

@@ -89,12 +89,13 @@ fn run_with(
     if let Err(error) = raise_open_files_max() {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
+    let huge_pages = os::delay_huge_pages(&config.node.data_dir);
     let runtime = runtime_builder(stated_memory)
         .enable_all()
         .thread_name("concord")
         .build()
         .map_err(|e| CliError::io("cannot start", e))?;
-    os::delay_huge_pages(&runtime, &config.node.data_dir);
+    runtime.spawn(huge_pages);
     let settings = Settings::new(&loaded, config, load, set_filter);
     // It has the secrets of the start, which a reload may withdraw.
     drop(loaded);

@@ -9,19 +9,23 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
-use tokio::runtime::Runtime;
 
 /// The memory in use from which huge pages are worth their size: they then add about an eighth.
 const MUCH_MEMORY: u64 = 256 << 20;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Switches huge pages off for this process until it has much data.
+/// Switches huge pages off for this process, and returns a task that switches them on once it has much data. Call it before
+/// threads start, because each would take a huge page.
 ///
 /// Leaves them off if they are off already: by `MIMALLOC_ALLOW_THP=0`, or by the program that started this one.
-pub(crate) fn wait_for_much_data(runtime: &Runtime, data_dir: &Path) {
+pub(crate) fn wait_for_much_data(data_dir: &Path) -> impl Future<Output = ()> + use<> {
     let is_ours = transparent_huge_pages_are_disabled().is_ok_and(|disabled| !disabled);
-    if is_ours && stored(data_dir) < MUCH_MEMORY && disable_transparent_huge_pages(true).is_ok() {
-        runtime.spawn(switch_on());
+    let is_delayed =
+        is_ours && stored(data_dir) < MUCH_MEMORY && disable_transparent_huge_pages(true).is_ok();
+    async move {
+        if is_delayed {
+            switch_on().await;
+        }
     }
 }
 
@@ -72,7 +76,7 @@ mod tests {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
         let directory = tempfile::tempdir().unwrap();
-        wait_for_much_data(&runtime, directory.path());
+        runtime.spawn(wait_for_much_data(directory.path()));
         let mut heap = Vec::new();
         for (further_mib, is_on) in [(0, false), (128, false), (128, true)] {
             heap.push(black_box(vec![1_u8; further_mib << 20]));

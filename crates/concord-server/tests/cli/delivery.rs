@@ -2,6 +2,7 @@
 
 mod files;
 mod formats;
+mod huge_pages;
 mod mirror;
 mod revisions;
 mod run;

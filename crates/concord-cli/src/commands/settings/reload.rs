@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::CliError;
-use crate::os::check_executable;
+use crate::os::{check_executable, huge_pages};
 use crate::output::note;
 
 /// The shortest time from the end of a command to the next start. All changes within it share one command.
@@ -99,10 +99,9 @@ impl<'a> Reload<'a> {
 
     async fn run(&mut self) -> Result<ExitStatus, CliError> {
         let program = self.program;
-        let spawned = Command::new(program)
-            .args(self.arguments)
-            .stdin(Stdio::null())
-            .spawn();
+        let mut command = Command::new(program);
+        command.args(self.arguments).stdin(Stdio::null());
+        let spawned = huge_pages::with_original(|| command.spawn());
         let child = spawned.map_err(|source| self.not_run(source))?;
         let child = self.child.insert(child);
         let began = Instant::now();

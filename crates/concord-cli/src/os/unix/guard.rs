@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use super::descendants::Descendants;
 use super::job::{Job, started_by};
 use super::{Signals, helper, pause, system_signal};
-use crate::os::Outcome;
+use crate::os::{Outcome, huge_pages};
 
 /// The name of the process. It lacks the word `concord`, so that a kill by that name spares the guard.
 const NAME: &str = "job-guard";
@@ -147,6 +147,7 @@ impl Guard {
 pub(crate) fn run_if_guard() -> Option<ExitCode> {
     let mut words = env::args_os();
     words.next().filter(|name| name == NAME)?;
+    huge_pages::suspend();
     let (socket, mut command) = (words.next()?, Command::new(words.next()?));
     command.args(words);
     // Without this, `ps` shows the name `exe`.

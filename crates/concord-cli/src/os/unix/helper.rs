@@ -8,10 +8,12 @@ use std::process::{Child, Command};
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 
+use crate::os::huge_pages;
+
 /// Starts a process with the stop signals of the terminal blocked. They stay blocked in it until [`allow_stops`].
 pub(super) fn spawn(command: &mut Command) -> io::Result<Child> {
     let before = stop_signals().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
-    let child = command.spawn();
+    let child = huge_pages::with_original(|| command.spawn());
     // This fails only for an invalid argument.
     before.thread_set_mask().ok();
     child

@@ -21,7 +21,7 @@ use super::group::{Delivery, GroupSignals};
 use super::guard::{Guard, Report};
 use super::program::starts_shell;
 use super::system_signal;
-use crate::os::{Outcome, Recipients, Signal};
+use crate::os::{Outcome, Recipients, Signal, huge_pages};
 
 /// How often the rest of a job is checked. No signal says that a process has become a daemon.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -99,7 +99,7 @@ impl Job {
             if let Members::Group = self.members {
                 command.process_group(0);
             }
-            command.spawn()
+            huge_pages::with_original(|| command.spawn())
         };
         let child = match spawn(&mut command) {
             Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {

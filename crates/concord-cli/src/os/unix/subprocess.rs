@@ -6,12 +6,14 @@ use std::process::ExitStatus;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 
+use crate::os::huge_pages;
+
 /// A running command. Dropping it before its end kills it, with the processes that it has started.
 pub(crate) struct Subprocess(Child);
 
 impl Subprocess {
     pub(crate) fn spawn(command: &mut Command) -> io::Result<Self> {
-        command.process_group(0).spawn().map(Self)
+        huge_pages::with_original(|| command.process_group(0).spawn()).map(Self)
     }
 
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
