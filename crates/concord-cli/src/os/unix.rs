@@ -9,19 +9,17 @@ mod job;
 mod new_owner;
 mod pause;
 mod program;
+mod replace;
 mod subprocess;
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::Command;
 use std::task::Poll;
 
 use concord_input::path::FileId;
-use rustix::io::Errno;
 use rustix::process;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::io::Interest;
@@ -33,8 +31,9 @@ pub(crate) use self::guard::run_if_guard;
 pub(crate) use self::job::Job;
 pub(crate) use self::new_owner::NewOwner;
 pub(crate) use self::program::check_executable;
+pub(crate) use self::replace::replace_process;
 pub(crate) use self::subprocess::Subprocess;
-use super::{Outcome, Signal};
+use super::Signal;
 
 /// Whether a server can survive [`Signal::Hangup`], and take it for a request to reload.
 pub(crate) const HANGUP_MAY_RELOAD: bool = true;
@@ -67,18 +66,6 @@ pub(crate) const HOME: &str = "HOME";
 
 /// The largest write that a pipe takes completely or not at all.
 pub(crate) const PIPE_BYTES_MAX: usize = nix::libc::PIPE_BUF;
-
-/// Replaces this process with a command, and returns only if that fails.
-///
-/// The command keeps the process id, the signal mask, the ignored signals and the descriptors that this process has
-/// inherited. SIGPIPE gets its default action. The descriptors that this process has opened are closed.
-pub(crate) async fn replace_process(mut command: Command) -> io::Result<Outcome> {
-    let error = command.exec();
-    if Errno::from_io_error(&error) != Some(Errno::NOEXEC) {
-        return Err(error);
-    }
-    Err(job::in_shell(&command).exec())
-}
 
 /// Returns whether every write goes to the end of the file, as after `>>`.
 pub(crate) fn is_appending(file: &File) -> io::Result<bool> {

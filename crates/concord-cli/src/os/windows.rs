@@ -44,7 +44,8 @@ pub(crate) fn check_executable(program: &OsStr) -> io::Result<()> {
 pub(crate) const HOME: &str = "USERPROFILE";
 
 /// Windows cannot replace a process, so this one waits for the command.
-pub(crate) async fn replace_process(command: Command) -> io::Result<Outcome> {
+pub(crate) async fn replace_process(mut command: Command, variables: &[(&str, &str)]) -> io::Result<Outcome> {
+    command.envs(variables.iter().copied());
     // The command gets the events of the console too, and decides whether it ends.
     let _signals = Signals::listen()?;
     let mut job = Job::spawn(command, |_| ()).await?;

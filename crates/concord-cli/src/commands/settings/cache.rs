@@ -46,13 +46,13 @@ pub(super) fn store(
     path: &Path,
     sources: &[String],
     prefixes: &[String],
-    variables: &BTreeMap<String, String>,
+    variables: &[(&str, &str)],
 ) -> io::Result<()> {
     let content = serde_json::to_vec(&Content {
         concord_cache: VERSION,
         sources,
         prefixes,
-        variables,
+        variables: variables.iter().copied().collect::<BTreeMap<_, _>>(),
     })?;
     if let Some(old) = existing(path)? {
         if old.is_trusted && old.bytes == content {
@@ -110,7 +110,7 @@ mod tests {
         let mut prefixes = ["a/", "b/"].map(str::to_owned);
         let variables = BTreeMap::from([("A".to_owned(), "1".to_owned())]);
         let sources = ["http://a:4000".to_owned()];
-        store(&path, &sources, &prefixes, &variables).unwrap();
+        store(&path, &sources, &prefixes, &[("A", "1")]).unwrap();
         assert_eq!(
             fs::read_to_string(&path).unwrap(),
             r#"{"concord_cache":1,"sources":["http://a:4000"],"prefixes":["a/","b/"],"variables":{"A":"1"}}"#
@@ -125,7 +125,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("app.json");
         fs::write(&path, "\"secret\"").unwrap();
-        assert!(store(&path, &[], &[], &BTreeMap::new()).is_err());
+        assert!(store(&path, &[], &[], &[]).is_err());
         assert!(!load(&path, &[], &[]).unwrap_err().to_string().contains("secret"));
         assert_eq!(fs::read_to_string(&path).unwrap(), "\"secret\"");
     }

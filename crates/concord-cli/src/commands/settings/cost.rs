@@ -2,6 +2,8 @@
 //!
 //! The limit of settings counts their stored bytes. Their tree and their text can take a hundred times as much.
 
+use std::cell::LazyCell;
+
 use concord_core::document::packed::{Head, head};
 use concord_core::value::ValueFormat;
 use concord_kv::Value;
@@ -22,10 +24,12 @@ const ITEM_BYTES: usize = 128;
 const TEXT_COPIES: usize = 3;
 /// The bytes of a value are also in its record and in the tree.
 const VALUE_COPIES: usize = 3;
+/// Every process that has got this far has this much. To learn its limit, it would read half a dozen files.
+const AVAILABLE_BYTES_MIN: usize = 1 << 20;
 
 /// Fails if the settings need more memory than this process may use.
 pub(super) fn check(layers: &[Layer]) -> Result<(), CliError> {
-    let bytes_max = available_bytes();
+    let bytes_max = LazyCell::new(available_bytes);
     let mut bytes = 0_usize;
     for layer in layers {
         let mut previous: &[u8] = &[];
@@ -35,12 +39,12 @@ pub(super) fn check(layers: &[Layer]) -> Result<(), CliError> {
                 .saturating_add(of_key(name, previous))
                 .saturating_add(of_value(name, value));
             previous = name;
-            if bytes > bytes_max {
+            if bytes > AVAILABLE_BYTES_MIN && bytes > *bytes_max {
                 let message = format!(
                     "with `{:.1024}`, the settings need more than the {} MiB of memory that are available: allow more, \
                      or deliver a large value with `concord mirror --key`",
                     String::from_utf8_lossy(name),
-                    bytes_max >> 20
+                    *bytes_max >> 20
                 );
                 return Err(CliError::request("value_too_large", message));
             }

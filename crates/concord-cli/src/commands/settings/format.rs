@@ -42,7 +42,7 @@ impl Format {
             Self::Json => json_text(&nested(settings)?.into_document()),
             Self::Toml => toml_text(nested(settings)?),
             Self::Yaml => Ok(yaml::file_text(&nested(settings)?.into_document())),
-            Self::Env => Ok(variables::file_text(&variables::of_settings(settings)?)),
+            Self::Env => Ok(variables::file_text(variables::of_settings(settings)?)),
         }
     }
 }

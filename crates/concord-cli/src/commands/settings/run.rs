@@ -9,7 +9,8 @@ use std::process::Command;
 use concord_kv::interface::directory::Opener;
 
 use super::source::{Snapshot, Source};
-use super::{cache, setting, variables};
+use super::variables::{self, Variable};
+use super::{cache, setting};
 use crate::args::{ClientArgs, RunArgs};
 use crate::error::{CliError, Exit};
 use crate::os;
@@ -19,21 +20,30 @@ use crate::session::Session;
 /// The most bytes of `NAME=VALUE` that Linux accepts. Other systems get the same limit.
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
 
-/// The values of variables by their names.
-type Environment = BTreeMap<String, String>;
-
 /// `concord run`. It has its own session, which ends before the program starts.
 pub(crate) async fn run(args: &RunArgs, client: &ClientArgs, opener: Opener) -> Result<(), CliError> {
     let source = Source::of_prefixes(&args.keys.prefixes)?;
     let session = Session::new(client, opener).await;
     let sources = sources_of(client, session.as_ref().ok());
-    let environment = match async { read(&source, session?).await }.await {
-        Ok(snapshot) => of_snapshot(args, &sources, &snapshot)?,
+    match async { read(&source, session?).await }.await {
+        Ok(snapshot) => {
+            let variables = of_snapshot(&snapshot)?;
+            let pairs = variables
+                .iter()
+                .map(|(name, variable)| (name.as_str(), &*variable.value));
+            let environment: Vec<_> = pairs.collect();
+            keep_in_cache(args, &sources, &environment);
+            start(&args.command, &environment).await
+        }
         // A spent rate is no outage: the cluster has newer settings, and a later start gets them.
-        Err(error) if Exit::of(error.code()) == Exit::Unavailable => of_cache(args, &sources, error)?,
-        Err(error) => return Err(error),
-    };
-    start(&args.command, &environment).await
+        Err(error) if Exit::of(error.code()) == Exit::Unavailable => {
+            let cached = of_cache(args, &sources, error)?;
+            let pairs = cached.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            let environment: Vec<_> = pairs.collect();
+            start(&args.command, &environment).await
+        }
+        Err(error) => Err(error),
+    }
 }
 
 fn prefixes_of(args: &RunArgs) -> Vec<String> {
@@ -63,11 +73,11 @@ async fn read(source: &Source, session: Session) -> Result<Snapshot, CliError> {
     closed.map(|()| snapshot)
 }
 
-/// Checks the settings, and keeps them in the cache.
-fn of_snapshot(args: &RunArgs, sources: &[String], snapshot: &Snapshot) -> Result<Environment, CliError> {
+/// Checks the settings, and returns their variables.
+fn of_snapshot(snapshot: &Snapshot) -> Result<Vec<(String, Variable)>, CliError> {
     setting::check_required(&snapshot.layers)?;
-    let mut checked = Vec::new();
-    for (name, variable) in variables::of_settings(setting::of_layers(&snapshot.layers)?)? {
+    let variables = variables::of_settings(setting::of_layers(&snapshot.layers)?)?;
+    for (name, variable) in &variables {
         if name.len() + 1 + variable.value.len() > VARIABLE_BYTES_MAX {
             let message = format!(
                 "the key `{:.1024}` gives a variable of more than {VARIABLE_BYTES_MAX} bytes: deliver it in a file with \
@@ -76,19 +86,24 @@ fn of_snapshot(args: &RunArgs, sources: &[String], snapshot: &Snapshot) -> Resul
             );
             return Err(CliError::request("value_too_large", message));
         }
-        checked.push((name, variable.value.as_ref().to_owned()));
     }
-    let environment = Environment::from_iter(checked);
+    Ok(variables)
+}
+
+fn keep_in_cache(args: &RunArgs, sources: &[String], environment: &[(&str, &str)]) {
     if let Some(path) = &args.cache
-        && let Err(error) = cache::store(path, sources, &prefixes_of(args), &environment)
+        && let Err(error) = cache::store(path, sources, &prefixes_of(args), environment)
     {
         note(&format!("cannot write the cache {}: {error}", path.display()));
     }
-    Ok(environment)
 }
 
 /// Returns the cached variables, or else the error of the outage.
-fn of_cache(args: &RunArgs, sources: &[String], outage: CliError) -> Result<Environment, CliError> {
+fn of_cache(
+    args: &RunArgs,
+    sources: &[String],
+    outage: CliError,
+) -> Result<BTreeMap<String, String>, CliError> {
     let Some(path) = &args.cache else {
         return Err(outage);
     };
@@ -107,13 +122,13 @@ fn of_cache(args: &RunArgs, sources: &[String], outage: CliError) -> Result<Envi
     }
 }
 
-async fn start(words: &[OsString], environment: &Environment) -> Result<(), CliError> {
+async fn start(words: &[OsString], environment: &[(&str, &str)]) -> Result<(), CliError> {
     let Some((program, arguments)) = words.split_first() else {
         return Err(CliError::Usage("`run` needs a command after `--`".to_owned()));
     };
     let mut command = Command::new(program);
-    command.args(arguments).envs(environment);
-    match os::replace_process(command).await {
+    command.args(arguments);
+    match os::replace_process(command, environment).await {
         Ok(outcome) if outcome.code() == 0 => Ok(()),
         Ok(outcome) => Err(CliError::Exited(outcome.code())),
         Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => Err(too_large(environment)),
@@ -125,7 +140,7 @@ async fn start(words: &[OsString], environment: &Environment) -> Result<(), CliE
 }
 
 /// The limit for all variables depends on the system and on the size of the stack, so only the start can tell.
-fn too_large(environment: &Environment) -> CliError {
+fn too_large(environment: &[(&str, &str)]) -> CliError {
     let sizes = environment.iter().map(|(name, value)| name.len() + value.len());
     let message = format!(
         "the variables have {} bytes together, which is more than this system accepts: deliver them in a file with \

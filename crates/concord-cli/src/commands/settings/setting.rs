@@ -96,7 +96,7 @@ pub(super) fn check_required(layers: &[Layer]) -> Result<(), CliError> {
 /// Returns the settings of all prefixes, in the order of the prefixes and then of their keys.
 pub(super) fn of_layers(layers: &[Layer]) -> Result<Vec<Setting>, CliError> {
     cost::check(layers)?;
-    let mut settings = Vec::new();
+    let mut settings = Vec::with_capacity(layers.iter().map(|layer| layer.records.len()).sum());
     for (number, layer) in layers.iter().enumerate() {
         for (key, value) in records_of(layer) {
             settings.push(Setting::new(number, &layer.prefix.text, key, value)?);

@@ -63,11 +63,12 @@ impl Text {
     }
 }
 
-/// Returns the variables by their names. A later layer wins.
-pub(super) fn of_settings(settings: Vec<Setting>) -> Result<BTreeMap<String, Variable>, CliError> {
+/// Returns the variables with their names, each name once. A later layer wins.
+pub(super) fn of_settings(settings: Vec<Setting>) -> Result<Vec<(String, Variable)>, CliError> {
     let (mappings, others) = divided(setting::without_replaced(settings));
     check_folders(&others, &mappings)?;
     let mut texts = Members::of(mappings)?;
+    texts.reserve_exact(others.len());
     for setting in others.into_iter().filter(|setting| !setting.is_empty_mapping()) {
         texts.push(Text::new(setting.name, setting.origin, &setting.value));
     }
@@ -79,16 +80,15 @@ pub(super) fn of_settings(settings: Vec<Setting>) -> Result<BTreeMap<String, Var
             .cmp(&other.capitals)
             .then(one.layer.cmp(&other.layer))
     });
-    let mut all = Vec::with_capacity(texts.len());
+    let mut all = Vec::with_capacity(2 * texts.len());
+    let mut spellings = Vec::new();
     for group in texts.chunk_by(|one, other| one.capitals == other.capitals) {
-        let mut spellings = Vec::new();
         for of_layer in group.chunk_by(|one, other| one.layer == other.layer) {
             set_spellings(&mut spellings, of_layer)?;
         }
         all.append(&mut spellings);
     }
-    let all = BTreeMap::from_iter(all);
-    if let Some(variable) = all.values().find(|variable| variable.value.contains('\0')) {
+    if let Some((_, variable)) = all.iter().find(|(_, variable)| variable.value.contains('\0')) {
         let reason = "has a NUL character, which a variable cannot hold: store it as Base64";
         return Err(wrong_value(&variable.key, reason));
     }
@@ -235,7 +235,8 @@ fn set_spellings(spellings: &mut Vec<(String, Variable)>, texts: &[Text]) -> Res
 }
 
 /// Returns the text of a .env file.
-pub(super) fn file_text(variables: &BTreeMap<String, Variable>) -> String {
+pub(super) fn file_text(mut variables: Vec<(String, Variable)>) -> String {
+    variables.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     let mut text = String::new();
     for (name, variable) in variables {
         text.extend([name.as_str(), "=", quoted(&variable.value).as_str(), "\n"]);
@@ -271,7 +272,7 @@ mod tests {
 
     fn file(objects: &[&str]) -> Result<String, String> {
         let variables = of_settings(examples(objects)).map_err(|error| error.to_string())?;
-        Ok(file_text(&variables))
+        Ok(file_text(variables))
     }
 
     #[test]
