@@ -50,9 +50,9 @@ use crate::value::{CorruptValue, StoredRef, ValueFormat};
 use crate::version::MachineVersion;
 
 pub(crate) use datum::{BYTES_A_STEP, Datum, Meter};
-pub(crate) use times::is_time_text;
 #[doc(hidden)]
 pub use times::{TextTime, TimeCheck};
+pub(crate) use times::{is_time_text, keeps_text};
 
 /// The byte order mark, which editors of Windows put before a text.
 const MARK: &[u8] = "\u{feff}".as_bytes();

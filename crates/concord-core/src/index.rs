@@ -24,6 +24,7 @@ mod lower;
 mod shares;
 mod sorter;
 mod status;
+mod times;
 mod tuple;
 mod unique;
 mod whole;

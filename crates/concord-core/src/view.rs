@@ -94,6 +94,15 @@ pub enum ViewError {
     /// No index has this name.
     #[error("index not found")]
     IndexNotFound,
+    /// The index has the rows of all tenants, and the keys of the lookup are not those of one tenant.
+    #[error("index does not cover the keys of this lookup")]
+    IndexOfOtherKeys,
+    /// The lookup compares a time with a calculated field. A time in text has no entry there, so nothing would notice it.
+    #[error(
+        "this index calculates its value, so a lookup with a `Time` would miss a time that is stored as text: index a stored \
+         field, use a query, or look up `time.as_micros()` without the check"
+    )]
+    IndexCalculates,
     /// The index is still being filled. Its status shows the progress.
     #[error("index is still being filled and cannot be queried yet")]
     IndexNotReady,
@@ -155,11 +164,12 @@ impl ViewError {
         match self {
             Self::Compacted { .. } => ErrorKind::Compacted,
             Self::FutureRevision { .. } => ErrorKind::FutureRevision,
-            Self::PageLimit { .. } | Self::InvalidPosition | Self::IndexFieldCount { .. } => {
-                ErrorKind::InvalidRequest
-            }
+            Self::PageLimit { .. }
+            | Self::InvalidPosition
+            | Self::IndexFieldCount { .. }
+            | Self::IndexCalculates => ErrorKind::InvalidRequest,
             Self::Corrupt(_) => ErrorKind::Corrupt,
-            Self::IndexNotFound => ErrorKind::NotFound,
+            Self::IndexNotFound | Self::IndexOfOtherKeys => ErrorKind::NotFound,
             Self::IndexNotReady => ErrorKind::NotReady,
             Self::TooManyLongValues | Self::TooManyOtherEntries => ErrorKind::Timeout,
             Self::IndexFailed => ErrorKind::UniqueViolation,

@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 use super::eval::Run;
 use super::{Binary, Datum, Expr, Expression, InvalidExpression, Literal, Meter, Scope, Unary, Variable};
 use crate::document::Integer;
+use crate::error::Error;
 use crate::index::Extractor;
 use crate::key::Key;
 
@@ -34,6 +35,14 @@ impl TextTime {
     pub(crate) fn of_extractor(extractor: &Extractor, key: Key) -> Self {
         let field = format!("{extractor}");
         Self { field, key }
+    }
+
+    /// Returns the error of a request that compares a time with this field, which has text.
+    #[must_use]
+    pub fn refusal(field: &str) -> Error {
+        Error::invalid_request(format!(
+            "{field} is stored as text, which cannot be compared with a `Time`: store the field as `table::Time`"
+        ))
     }
 }
 
@@ -78,10 +87,73 @@ impl TimeCheck {
         (!check.fields.is_empty()).then_some(check)
     }
 
+    /// Returns the predicate in the form `true ? predicate : [times]`. A watch and a subscription have nothing but their
+    /// predicate to carry the times. The form has the same result, so a node that does not know it still selects the same changes.
+    ///
+    /// # Errors
+    ///
+    /// If it is too large or too deep.
+    pub fn marked(&self) -> Result<Expression, InvalidExpression> {
+        let always = Expr::Literal(Literal::Bool(true));
+        let times = Expr::List(self.times.iter().copied().map(Expr::integer).collect());
+        Expression::new(Expr::Conditional(Box::new([
+            always,
+            self.predicate.clone(),
+            times,
+        ])))
+    }
+
+    /// Returns the check that [`TimeCheck::marked`] has written; `None` for any other predicate.
+    #[must_use]
+    pub fn of_marked(marked: &Expression) -> Option<Self> {
+        let Expr::Conditional(parts) = marked.root() else {
+            return None;
+        };
+        let [Expr::Literal(Literal::Bool(true)), predicate, Expr::List(times)] = &**parts else {
+            return None;
+        };
+        let times = times.iter().filter_map(|time| {
+            let Expr::Literal(time) = time else { return None };
+            Some(time.clone())
+        });
+        Self::new(&Expression(predicate.clone()), &times.collect::<Vec<_>>())
+    }
+
+    /// Returns the predicate as the caller has written it.
+    #[must_use]
+    pub fn into_predicate(self) -> Expression {
+        Expression(self.predicate)
+    }
+
     /// Returns the parts of a record that the predicate compares with a time.
     #[must_use]
     pub fn fields(&self) -> &[Expr] {
         &self.fields
+    }
+
+    /// Returns whether an extractor is an expression that reads one of these fields.
+    pub(crate) fn is_read_by(&self, extractor: &Extractor) -> bool {
+        let Extractor::Expression(expression) = extractor else {
+            return false;
+        };
+        has_part(expression.root(), &|part| self.fields.contains(part))
+    }
+
+    /// Returns whether the entries of this extractor show each time in text that the check looks for in it.
+    #[must_use]
+    pub fn can_check(&self, extractor: &Extractor) -> bool {
+        extractor.keeps_text() || !self.is_read_by(extractor)
+    }
+
+    /// Returns whether a time in text can make the predicate true. Only a test of equality has a result for it.
+    #[must_use]
+    pub fn can_hold_for_text(&self) -> bool {
+        has_part(&self.predicate, &|part| {
+            matches!(
+                part,
+                Expr::Binary(Binary::Equal | Binary::NotEqual | Binary::In, ..)
+            ) && !self.fields_in(part).is_empty()
+        })
     }
 
     /// Returns the field of a record on whose time in text the result of the predicate depends. A record that the other
@@ -104,15 +176,6 @@ impl TimeCheck {
             field: format!("{}", Expression(field.clone())),
             key: crate::index::owned(scope.key),
         })
-    }
-
-    /// Returns a predicate that holds for the records of this one, and for those that have a [`TextTime`].
-    ///
-    /// # Errors
-    ///
-    /// If it is too large or too deep.
-    pub fn widened(&self) -> Result<Expression, InvalidExpression> {
-        Expression::new(self.widen(&self.predicate, true))
     }
 
     /// Returns whether an expression has the result `wanted`.
@@ -157,57 +220,19 @@ impl TimeCheck {
         fields.find(|&field| has_time_text(run, field))
     }
 
-    /// Returns the condition that the [outcome](Self::outcome) of an expression is not `No`.
-    fn widen(&self, expr: &Expr, wanted: bool) -> Expr {
-        if let Expr::Unary(Unary::Not, operand) = expr {
-            return self.widen(operand, !wanted);
-        }
-        if let Expr::All(parts) | Expr::Any(parts) = expr {
-            let parts = parts.iter().map(|part| self.widen(part, wanted)).collect();
-            let needs_all = matches!(expr, Expr::All(_)) == wanted;
-            return if needs_all {
-                Expr::All(parts)
-            } else {
-                Expr::Any(parts)
-            };
-        }
-        if let Expr::Conditional(parts) = expr {
-            let [condition, then, otherwise] = &**parts;
-            let parts = [
-                condition.clone(),
-                self.widen(then, wanted),
-                self.widen(otherwise, wanted),
-            ];
-            return self.or_time_text(Expr::Conditional(Box::new(parts)), condition);
-        }
-        if wanted {
-            return self.or_time_text(expr.clone(), expr);
-        }
-        self.or_time_text(Expr::Unary(Unary::Not, Box::new(expr.clone())), expr)
-    }
-
-    /// Returns the condition that `condition` holds, or that a field which `compared` compares with a time has a digit.
-    fn or_time_text(&self, condition: Expr, compared: &Expr) -> Expr {
-        let fields = self.fields_in(compared);
-        if fields.is_empty() {
-            return condition;
-        }
-        let mut parts = vec![condition];
-        for field in fields {
-            let contains = |digit: char| field.clone().with(Binary::Contains, Expr::string(digit));
-            parts.extend(('0'..='9').map(contains));
-        }
-        Expr::Any(parts)
-    }
-
-    /// Returns the fields in an expression that are one operand of an operation, while the other one is a time.
+    /// Returns the fields in an expression that are one operand of an operation, while the other one is a time. Beside a field
+    /// that is known to have times, any number is a time too, as in `value.due > 0 && value.due < now`.
     fn fields_in<'a>(&self, expr: &'a Expr) -> Vec<&'a Expr> {
         let inner = operands(expr).into_iter();
         let mut fields: Vec<&Expr> = inner.flat_map(|operand| self.fields_in(operand)).collect();
         if let Expr::Binary(_, left, right) = expr {
             for (one, other) in [(left, right), (right, left)] {
-                if terms(other).into_iter().any(|term| self.is_time(term)) {
-                    fields.extend(terms(one).into_iter().filter(|term| is_field(term)));
+                let own = terms(one).into_iter().filter(|term| is_field(term));
+                let other = terms(other);
+                if other.iter().any(|term| self.is_time(term)) {
+                    fields.extend(own);
+                } else if other.into_iter().any(is_number) {
+                    fields.extend(own.filter(|field| self.fields.contains(field)));
                 }
             }
         }
@@ -250,11 +275,52 @@ fn is_time_string(value: &Datum<'_>, meter: &mut Meter) -> bool {
 /// Returns the items of a list, the terms of a calculation, or else the operand itself.
 fn terms(operand: &Expr) -> Vec<&Expr> {
     if let Expr::List(_)
-    | Expr::Binary(Binary::Add | Binary::Subtract | Binary::Multiply | Binary::Divide, ..) = operand
+    | Expr::Unary(Unary::Negate, _)
+    | Expr::Binary(
+        Binary::Add | Binary::Subtract | Binary::Multiply | Binary::Divide | Binary::Remainder,
+        ..,
+    ) = operand
     {
         return operands(operand).into_iter().flat_map(terms).collect();
     }
+    // Such a choice fails for text, so only its fields show the text.
+    if matches!(operand, Expr::Conditional(_)) && !keeps_text(operand) {
+        return results(operand).into_iter().flat_map(terms).collect();
+    }
     vec![operand]
+}
+
+/// Returns whether an expression only selects among fields, so that a text in one of them becomes its result. A calculation
+/// fails for text instead, and so does a condition that compares the selected field with a number.
+pub(crate) fn keeps_text(expr: &Expr) -> bool {
+    let mut fields = results(expr);
+    fields.retain(|result| has_part(result, &|part| matches!(part, Expr::Variable(_))));
+    let fails_for_text = |part: &Expr| {
+        matches!(part, Expr::Unary(..) | Expr::Binary(..))
+            && !matches!(part, Expr::Binary(Binary::Equal | Binary::NotEqual, ..))
+            && operands(part).iter().any(|operand| fields.contains(operand))
+    };
+    let is_stored = |field: &&Expr| matches!(field, Expr::Index(..) | Expr::Variable(_));
+    fields.iter().all(is_stored) && !has_part(expr, &fails_for_text)
+}
+
+/// Returns the items of a list, the branches of a choice, or else the expression itself.
+fn results(expr: &Expr) -> Vec<&Expr> {
+    if let Expr::List(items) = expr {
+        return items.iter().flat_map(results).collect();
+    }
+    if let Expr::Conditional(parts) = expr {
+        return parts.iter().skip(1).flat_map(results).collect();
+    }
+    vec![expr]
+}
+
+fn has_part(expr: &Expr, is_wanted: &dyn Fn(&Expr) -> bool) -> bool {
+    is_wanted(expr) || operands(expr).into_iter().any(|part| has_part(part, is_wanted))
+}
+
+const fn is_number(term: &Expr) -> bool {
+    matches!(term, Expr::Literal(Literal::Integer(_) | Literal::Float(_)))
 }
 
 const fn is_field(term: &Expr) -> bool {

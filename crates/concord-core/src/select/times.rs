@@ -35,20 +35,23 @@ impl ReadView {
         let is_shown =
             |key: &[u8]| access.keys.contains(key) && filter.is_none_or(|filter| filter.shows(key));
         let mut offset = access.definition.header().len();
-        for extractor in access.definition.extractors() {
+        for extractor in index.definition.extractors() {
             // The access passes over no entry because of a field that it does not restrict.
             let Some((leading, rest @ [_, ..])) = start.split_at_checked(offset) else {
                 break;
             };
             let mut compared = check.fields().iter();
-            if compared.any(|field| finds(extractor, field) || finds_items(extractor, field)) {
+            if check.is_read_by(extractor)
+                || compared.any(|field| finds(extractor, field) || finds_items(extractor, field))
+            {
                 let texts = Texts {
                     state: self.state(),
                     index,
-                    leading,
+                    extractor,
+                    leading: leading.to_vec(),
                     revision,
                 };
-                texts.walk(&is_shown, is_over, &mut visit)?;
+                texts.walk(&[], &is_shown, is_over, |_, record| visit(record))?;
             }
             let Some(len) = value_len(rest) else { break };
             offset += len;

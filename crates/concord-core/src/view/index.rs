@@ -57,6 +57,9 @@ pub struct IndexPosition {
 /// The version of a position's byte form.
 const POSITION_VERSION: u8 = 1;
 
+/// Precedes the entry of a position that is past the matches of its lookup, among the times in text. No entry begins so.
+const AMONG_TEXTS: &[u8] = &[u8::MAX];
+
 impl IndexPosition {
     /// Returns the revision that the lookup reads at.
     #[must_use]
@@ -67,7 +70,12 @@ impl IndexPosition {
     /// Returns the key of the entry; `None` if the position was made up.
     #[must_use]
     pub fn key(&self) -> Option<&[u8]> {
-        key_of(&self.entry)
+        key_of(self.among_texts().unwrap_or(&self.entry))
+    }
+
+    /// Returns the entry if the position is one of [`ReadView::lookup_with_text_times`] after the last match.
+    fn among_texts(&self) -> Option<&[u8]> {
+        self.entry.strip_prefix(AMONG_TEXTS)
     }
 
     /// Encodes the position for a cursor, with a checksum. The checksum detects accidental changes, not

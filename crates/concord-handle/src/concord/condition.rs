@@ -5,10 +5,13 @@ mod bindings;
 use concord_core::command::Condition;
 use concord_core::expr::TimeCheck;
 use concord_core::ids::Revision;
+use concord_core::key::Key;
+use concord_core::txn::Keys;
 use serde::Serialize;
 
 pub(super) use self::bindings::{Bindings, Predicate};
 use super::convert::IntoValue;
+use super::text_times::TimedSteps;
 use super::write::{Delete, Put, Write};
 use crate::error::Error;
 
@@ -37,6 +40,21 @@ impl Only {
 
     pub(super) fn time_check(&self) -> Option<Box<TimeCheck>> {
         self.predicate.as_ref()?.time_check().map(Box::new)
+    }
+
+    /// Returns the query for a condition that a time in text can make true. A false one needs none: its error has the record.
+    #[inline]
+    pub(super) fn checking_queries(&self, key: &Result<Key, Error>) -> Vec<TimedSteps> {
+        let (Some(predicate), Ok(key)) = (&self.predicate, key) else {
+            return Vec::new();
+        };
+        if !predicate
+            .time_check()
+            .is_some_and(|check| check.can_hold_for_text())
+        {
+            return Vec::new();
+        }
+        Vec::from_iter(predicate.checking_query(&Keys::One(key.clone())))
     }
 
     pub(super) fn into_condition(mut self) -> Result<Option<Condition>, Error> {

@@ -23,7 +23,7 @@ use serde::Serialize;
 use super::index_value::Content;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
-use super::table_lookup::PageRequest;
+use super::table_lookup::{PageRequest, TimedPage};
 use super::write::{Write, WriteKind};
 use super::{Concord, IndexValue, by_backend, call};
 use crate::answer::Answer;
@@ -533,6 +533,36 @@ impl<'a> Lookup<'a> {
         })
     }
 
+    fn into_page_request(self) -> Result<PageRequest, Error> {
+        if self.row.is_some() {
+            self.check_values()?;
+        }
+        Ok(PageRequest {
+            request: narrowed(self.request?, self.leading, self.equal),
+            times: self.contents.all().times(),
+            row: self.row,
+            cursor: self.cursor,
+            keys_only: self.keys_only,
+        })
+    }
+
+    /// Returns one page of a table's lookup, with the means to check a row for a time in text.
+    pub(crate) fn timed_page(self) -> Operation<'a, Result<TimedPage, Error>> {
+        let concord = self.concord;
+        let plan = self.plan;
+        call::checked(self.into_page_request(), |page| page.send_timed(concord, plan))
+    }
+
+    /// Like [`Lookup::pages`], with a [`Lookup::timed_page`] for each.
+    pub(crate) fn timed_pages(self) -> impl Stream<Item = Result<TimedPage, Error>> + Send + 'a {
+        stream::try_unfold(Some(self), |lookup| async move {
+            let Some(lookup) = lookup else { return Ok(None) };
+            let (page, times) = lookup.clone().timed_page().await?;
+            let next = page.cursor.clone().map(|cursor| lookup.behind(cursor));
+            Ok(Some(((page, times), next)))
+        })
+    }
+
     /// Returns all records on one page without a cursor. They are all in memory at once.
     ///
     /// # Errors
@@ -572,17 +602,9 @@ impl<'a> IntoFuture for Lookup<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let usable = self.row.map_or(Ok(()), |_| self.check_values());
-        call::checked(usable.and(self.request), |request| {
-            let page = PageRequest {
-                request: narrowed(request, self.leading, self.equal),
-                times: self.contents.all().times(),
-                row: self.row,
-                cursor: self.cursor,
-                keys_only: self.keys_only,
-            };
-            page.send(self.concord, self.plan)
-        })
+        let concord = self.concord;
+        let plan = self.plan;
+        call::checked(self.into_page_request(), |page| page.send(concord, plan))
     }
 }
 

@@ -75,8 +75,7 @@ impl Guard {
         let Some((_, Some(path))) = compared else {
             return Ok(());
         };
-        let refusal = text_times::refusal(&format!("index {index}: `{path}`"));
-        Err(refusal.with("index", index.to_owned()))
+        Err(text_times::refusal_in(index, &format!("`{path}`")))
     }
 
     /// Rejects a row with a value that the index would ignore, if it is unique.

@@ -141,15 +141,7 @@ impl<'a> Query<'a> {
             Some(filter.as_str())
         });
         self.bindings.check_type(filters)?;
-        let times = std::mem::take(&mut self.bindings.times);
-        let constants = std::mem::take(&mut self.bindings).into_constants()?;
-        let mut steps = std::mem::take(&mut self.steps);
-        steps.extend(
-            constants
-                .into_iter()
-                .map(|(name, constant)| Step::Bind(name, constant)),
-        );
-        Ok(TimedSteps { steps, times })
+        std::mem::take(&mut self.bindings).after(std::mem::take(&mut self.steps))
     }
 
     fn found(mut self, output: Output) -> Operation<'a, Result<QueryResult, Error>> {
@@ -217,7 +209,7 @@ impl<'a> Query<'a> {
     ///
     /// A value is null, a bool, a number, text, bytes or a list of these. A float that is not finite is null, as in a
     /// document. The request fails with `invalid_request` if a name is unbound, unused, bound twice or that of a
-    /// variable. It also fails if a filter compares a [`Time`](crate::table::Time) with a time that is stored as text.
+    /// variable. It also fails if an expression compares a [`Time`](crate::table::Time) with a time that is stored as text.
     pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {
         self.bindings.bind(name, &value);
         self
@@ -491,8 +483,8 @@ pub struct DeletedWhere {
 impl WriteKind for DeleteWhere {
     type Answer = DeletedWhere;
 
-    fn checking_query(&self) -> Option<Box<TimedSteps>> {
-        self.checking_query.clone().map(Box::new)
+    fn checking_queries(&self) -> Vec<TimedSteps> {
+        Vec::from_iter(self.checking_query.clone())
     }
 
     fn command(self) -> Result<Command, Error> {

@@ -9,10 +9,13 @@ use concord_core::view::{IndexRequest, LookupKeys, ViewError};
 use concord_query::IndexCursor;
 use tokio::time::Instant;
 
-use super::text_times::check_type_for_index;
+use super::text_times::IndexTimes;
 use super::{Concord, LookupPage, Operation, call};
 use crate::error::{Error, ErrorKind};
 use crate::shape::RowType;
+
+/// A page, and the fields that its lookup compares with a time. The node tells them at least for a table's page that has a row.
+pub(crate) type TimedPage = (LookupPage, Option<IndexTimes>);
 
 /// The request for one page.
 pub(super) struct PageRequest {
@@ -30,6 +33,15 @@ impl PageRequest {
         if self.request.keys == LookupKeys::All && self.times == 0 {
             return call::lookup(concord, plan, self.request, self.cursor, self.keys_only);
         }
+        let found = self.send_timed(concord, plan);
+        found.and_then(|found| Operation::ready(found.map(|(page, _)| page)))
+    }
+
+    pub(super) fn send_timed(
+        self,
+        concord: &Concord,
+        plan: ReadPlan,
+    ) -> Operation<'_, Result<TimedPage, Error>> {
         let found = call::lookup_among(
             concord,
             plan,
@@ -41,11 +53,15 @@ impl PageRequest {
         );
         found.and_then(move |found| match found {
             Ok((page, index)) => {
-                let checked = match (&self.row, index) {
-                    (Some(row), Some(index)) => check_type_for_index(row, &index, self.times),
+                let times = index.map(|index| IndexTimes {
+                    index,
+                    times: self.times,
+                });
+                let checked = match (&self.row, &times) {
+                    (Some(row), Some(times)) => times.check_type(row),
                     _ => Ok(()),
                 };
-                Operation::ready(checked.map(|()| page))
+                Operation::ready(checked.map(|()| (page, times)))
             }
             Err(error) if error.kind() == ErrorKind::Unsupported => {
                 Operation::waiting(self.send_to_older_node(concord, plan))
@@ -55,7 +71,7 @@ impl PageRequest {
     }
 
     /// Reads pages of all keys until one ends at a row of the table, so that its cursor names no other record.
-    async fn send_to_older_node(mut self, concord: &Concord, plan: ReadPlan) -> Result<LookupPage, Error> {
+    async fn send_to_older_node(mut self, concord: &Concord, plan: ReadPlan) -> Result<TimedPage, Error> {
         let deadline = Instant::now() + plan.timeout;
         let keys = std::mem::replace(&mut self.request.keys, LookupKeys::All);
         let is_row = |record: &Record| keys.contains(record.key.as_bytes());
@@ -68,7 +84,7 @@ impl PageRequest {
             rows.extend(page.records.drain(..).filter(is_row));
             if ends_at_row || page.cursor.is_none() {
                 page.records = rows;
-                return Ok(page);
+                return Ok((page, None));
             }
             if Instant::now() >= deadline {
                 return Err(ViewError::TooManyOtherEntries.into());

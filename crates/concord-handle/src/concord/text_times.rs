@@ -2,10 +2,11 @@
 //! comparison would find all rows or none.
 //!
 //! The handle refuses a field in which the type of a table has text. For the stored records, a request says which of its values
-//! are times, and the node fails it if it meets such text: see [`TimeCheck`]. A node of the release before does not know these
-//! requests, and answers without the check.
+//! are times, and the node fails it if it meets such text: see [`TimeCheck`]. Apply cannot do that, so a write first runs its
+//! condition as such a query. A node of the release before does not know these requests, and answers without the check.
 
 use std::any::type_name;
+use std::sync::Arc;
 
 use concord_core::expr::{Expression, Literal, Scope, TextTime, TimeCheck};
 use concord_core::ids::{Revision, Timestamp};
@@ -15,7 +16,6 @@ use concord_core::options::ReadPlan;
 use concord_core::record::Record;
 use concord_query::limits::QUERY_SCANNED_MAX;
 use concord_query::query::{Output, QueryCursor, QueryResult};
-use concord_query::watch::{Position, WatchBatch};
 
 use super::ensure_index::path_of;
 use super::query::Step;
@@ -28,14 +28,12 @@ pub(super) fn has_time<V: ?Sized>() -> bool {
     type_name::<V>().contains(concat!(env!("CARGO_CRATE_NAME"), "::table::time::Time"))
 }
 
-pub(super) fn refusal(field: &str) -> Error {
-    Error::invalid_request(format!(
-        "{field} is stored as text, which cannot be compared with a `Time`: store the field as `table::Time`"
-    ))
+pub(super) fn refusal_of(found: &TextTime) -> Error {
+    TextTime::refusal(&found.to_string())
 }
 
-pub(super) fn refusal_of(found: &TextTime) -> Error {
-    refusal(&found.to_string())
+pub(super) fn refusal_in(index: &str, field: &str) -> Error {
+    TextTime::refusal(&format!("index {index}: {field}")).with("index", index.to_owned())
 }
 
 fn has_text_at(row: &RowType, path: &[PathStep]) -> bool {
@@ -54,27 +52,41 @@ pub(super) fn check_type_for_filter(
     };
     let mut paths = check.fields().iter().filter_map(path_of);
     match paths.find(|path| has_text_at(row, path)) {
-        Some(path) => Err(refusal(&format!("`{}`", Extractor::Path(path)))),
+        Some(path) => Err(TextTime::refusal(&format!("`{}`", Extractor::Path(path)))),
         None => Ok(()),
     }
 }
 
-/// Fails if the type has text in a field of an index that a lookup compares with a time. `times` has a bit for each field.
-pub(super) fn check_type_for_index(row: &RowType, index: &IndexDefinition, times: u32) -> Result<(), Error> {
-    for (number, field) in index.extractors().enumerate() {
-        if (times >> number) & 1 == 0 {
-            continue;
+/// The fields of an index that a lookup compares with a time.
+#[derive(Clone, Debug)]
+pub(crate) struct IndexTimes {
+    pub(super) index: Arc<IndexDefinition>,
+    /// One bit for each field, from the lowest.
+    pub(super) times: u32,
+}
+
+impl IndexTimes {
+    /// Fails if the type has text in one of the fields.
+    pub(super) fn check_type(&self, row: &RowType) -> Result<(), Error> {
+        for (_, field) in self.index.time_fields(self.times) {
+            let path = match field {
+                Extractor::Path(path) | Extractor::JsonPath(path) => Some(path.clone()),
+                Extractor::Expression(expression) => path_of(expression.root()),
+            };
+            if path.is_some_and(|path| has_text_at(row, &path)) {
+                return Err(refusal_in(self.index.name().as_str(), &format!("`{field}`")));
+            }
         }
-        let path = match field {
-            Extractor::Path(path) | Extractor::JsonPath(path) => Some(path.clone()),
-            Extractor::Expression(expression) => path_of(expression.root()),
-        };
-        if path.is_some_and(|path| has_text_at(row, &path)) {
-            let name = index.name();
-            return Err(refusal(&format!("index {name}: `{field}`")).with("index", name.to_string()));
+        Ok(())
+    }
+
+    /// Fails if the record has a time as text in one of the fields.
+    pub(crate) fn check(&self, record: &Record) -> Result<(), Error> {
+        match self.index.text_time(self.times, record) {
+            Some(found) => Err(refusal_in(self.index.name().as_str(), &found.to_string())),
+            None => Ok(()),
         }
     }
-    Ok(())
 }
 
 /// Fails if it depends on a time in text whether a record meets a condition.
@@ -124,13 +136,9 @@ impl TimedSteps {
         })
     }
 
-    /// Reads the records that a delete by these steps would compare, and fails at a time in text. Apply cannot do that,
+    /// Reads the records that a write by these steps would compare, and fails at a time in text. Apply cannot do that,
     /// because the meaning of its commands is frozen.
-    pub(super) fn check_delete(
-        mut self,
-        concord: &Concord,
-        plan: ReadPlan,
-    ) -> Operation<'_, Result<(), Error>> {
+    fn check_write(mut self, concord: &Concord, plan: ReadPlan) -> Operation<'_, Result<(), Error>> {
         let limit = self.steps.iter().rev().find_map(|step| {
             let Step::Limit(limit) = step else { return None };
             Some(*limit)
@@ -144,33 +152,23 @@ impl TimedSteps {
         ]);
         let found = self.run(concord, plan, Output::Keys, None, None);
         found.and_then(|found| match found {
-            // The right to delete does not include the right to read.
+            // The right to write does not include the right to read.
             Err(error) if error.kind() == ErrorKind::Forbidden => Operation::ready(Ok(())),
             found => Operation::ready(found.map(drop)),
         })
     }
 }
 
-/// Checks the changes of a watch whose condition has a time. The node also sends those that have text in its place.
-#[derive(Debug)]
-pub(super) struct WatchedTimes {
-    pub(super) check: TimeCheck,
-    /// Whether the caller has asked for previous records. The check needs that of a deleted key in any case.
-    pub(super) shows_previous: bool,
-    /// The position before the batch that has ended the watch.
-    pub(super) failed_after: Option<Position>,
-}
-
-impl WatchedTimes {
-    pub(super) fn check_batch(&self, batch: &mut WatchBatch) -> Result<(), Error> {
-        for event in &mut batch.events {
-            if let Some(record) = event.record.as_ref().or(event.previous.as_ref()) {
-                check_record(&self.check, record)?;
-            }
-            if !self.shows_previous {
-                event.previous = None;
-            }
+/// Runs the queries that precede a write, and fails at the first time in text.
+pub(super) fn check_before_write(
+    concord: &Concord,
+    plan: ReadPlan,
+    queries: Vec<TimedSteps>,
+) -> Operation<'_, Result<(), Error>> {
+    Operation::waiting(async move {
+        for query in queries {
+            query.check_write(concord, plan).await?;
         }
         Ok(())
-    }
+    })
 }

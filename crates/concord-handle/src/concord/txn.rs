@@ -42,6 +42,7 @@ use serde::Serialize;
 use super::bulk::Item;
 use super::condition::Predicate;
 use super::convert::{IntoValue, ttl_millis};
+use super::text_times::TimedSteps;
 use super::write::{Stores, Write, WriteKind, key_of, parts, unexpected_reply};
 use super::{Concord, LookupPage, by_backend, call, spans};
 use crate::error::Error;
@@ -56,6 +57,9 @@ impl Concord {
     ///
     /// Those of [`Concord::put`]; `batch_too_large`. The number `compare`, `success` or `failure` of the error is the
     /// position of the invalid part. Nothing was written.
+    ///
+    /// A compare with a [`Time`](crate::table::Time) first runs as a query. If that meets a time in text, the transaction fails
+    /// with `invalid_request`, and neither branch runs.
     ///
     /// # Consistency
     ///
@@ -131,10 +135,12 @@ impl Concord {
 #[must_use = "a transaction does nothing until it is part of a request"]
 pub struct Transaction {
     compares: Vec<Result<Compare, Error>>,
-    success: Vec<Step>,
-    failure: Vec<Step>,
+    success: Vec<Result<Operation, Error>>,
+    failure: Vec<Result<Operation, Error>>,
     /// The condition without which no step runs, and the error if it is false.
     fence: Option<(When, Box<Error>)>,
+    /// The queries for the compares that have a `Time`, including those of nested transactions.
+    checking_queries: Vec<TimedSteps>,
 }
 
 impl Transaction {
@@ -145,32 +151,40 @@ impl Transaction {
 
     /// Adds a compare. The transaction succeeds only if all compares are true.
     pub fn when(mut self, condition: impl Into<When>) -> Self {
-        self.compares.push(condition.into().into_compare());
+        let condition: When = condition.into();
+        if let Ok(keys) = &condition.keys {
+            self.checking_queries
+                .extend(condition.predicate.checking_query(keys));
+        }
+        self.compares.push(condition.into_compare());
         self
     }
 
     /// Adds a step that runs if all compares are true.
     pub fn then(mut self, step: impl Into<Step>) -> Self {
-        self.success.push(step.into());
+        let step: Step = step.into();
+        self.checking_queries.extend(step.checking_queries);
+        self.success.push(step.operation);
         self
     }
 
     /// Adds a step that runs if a compare is false.
     pub fn otherwise(mut self, step: impl Into<Step>) -> Self {
-        self.failure.push(step.into());
+        let step: Step = step.into();
+        self.checking_queries.extend(step.checking_queries);
+        self.failure.push(step.operation);
         self
     }
 
     pub(super) fn into_txn(self) -> Result<Txn, Error> {
-        let steps = |part, steps: Vec<Step>| parts(part, steps.into_iter().map(|step| step.0));
         let fence = self.fence.map(|(fence, _)| fence.into_compare());
         let mut txn = Txn {
             compares: parts(
                 RequestPart::Compare,
                 fence.clone().into_iter().chain(self.compares),
             )?,
-            success: steps(RequestPart::Success, self.success)?,
-            failure: steps(RequestPart::Failure, self.failure)?,
+            success: parts(RequestPart::Success, self.success.into_iter())?,
+            failure: parts(RequestPart::Failure, self.failure.into_iter())?,
             extension: None,
         };
         // A false fence selects the other branch like any compare, so that branch asks again. The usual branch is not
@@ -229,6 +243,10 @@ impl WriteKind for Transaction {
         Transacted::new(revision, outcome)
     }
 
+    fn checking_queries(&self) -> Vec<TimedSteps> {
+        self.checking_queries.clone()
+    }
+
     fn fence_error(&self) -> Option<Box<Error>> {
         self.fence.as_ref().map(|(_, lost)| lost.clone())
     }
@@ -272,11 +290,27 @@ impl When {
 
 /// A step of a transaction.
 #[derive(Clone, Debug)]
-pub struct Step(Result<Operation, Error>);
+pub struct Step {
+    operation: Result<Operation, Error>,
+    /// Those of a nested transaction.
+    checking_queries: Vec<TimedSteps>,
+}
+
+impl Step {
+    const fn of(operation: Result<Operation, Error>) -> Self {
+        Self {
+            operation,
+            checking_queries: Vec::new(),
+        }
+    }
+}
 
 impl From<Transaction> for Step {
-    fn from(nested: Transaction) -> Self {
-        Self(nested.into_txn().map(Operation::Txn))
+    fn from(mut nested: Transaction) -> Self {
+        Self {
+            checking_queries: std::mem::take(&mut nested.checking_queries),
+            operation: nested.into_txn().map(Operation::Txn),
+        }
     }
 }
 
@@ -378,7 +412,7 @@ impl OneKey {
 
     /// Reads the key.
     pub fn get(self) -> Step {
-        Step(self.into_keys().map(|keys| Operation::Get { keys, limit: None }))
+        Step::of(self.into_keys().map(|keys| Operation::Get { keys, limit: None }))
     }
 
     /// Stores a value.
@@ -417,7 +451,7 @@ impl OneKey {
             let lifetime = lifetime?;
             Ok(TouchItem { key, lifetime })
         });
-        Step(item.map(Operation::Touch))
+        Step::of(item.map(Operation::Touch))
     }
 
     fn into_keys(self) -> Result<Keys, Error> {
@@ -447,7 +481,7 @@ impl ManyKeys {
     }
 
     fn read(self, limit: Option<u64>) -> Step {
-        Step(self.into_keys().map(|keys| Operation::Get { keys, limit }))
+        Step::of(self.into_keys().map(|keys| Operation::Get { keys, limit }))
     }
 
     fn into_keys(self) -> Result<Keys, Error> {
@@ -547,7 +581,7 @@ impl PutStep {
 
 impl From<PutStep> for Step {
     fn from(put: PutStep) -> Self {
-        Self(put.operation())
+        Self::of(put.operation())
     }
 }
 
@@ -570,7 +604,7 @@ impl DeleteStep {
 impl From<DeleteStep> for Step {
     fn from(delete: DeleteStep) -> Self {
         let return_previous = delete.return_previous;
-        Self(delete.keys.map(|keys| Operation::Delete {
+        Self::of(delete.keys.map(|keys| Operation::Delete {
             keys,
             return_previous,
         }))

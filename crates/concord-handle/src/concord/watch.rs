@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_core::expr::{Literal, TimeCheck};
+use concord_core::expr::Literal;
 use concord_core::ids::Revision;
 use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadConsistency;
@@ -18,7 +18,6 @@ use serde::Serialize;
 use super::condition::Predicate;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
-use super::text_times::WatchedTimes;
 use super::watcher::{Orders, Source, WatchRequest, Watcher};
 use super::write::key_of;
 use super::{Concord, Page, call};
@@ -159,7 +158,8 @@ impl Watch<'_> {
     /// Returns only changes for which this expression is true. It is evaluated for the record that was written or
     /// deleted. If it fails, it counts as false. It cannot read `ttl`, which changes without a write.
     ///
-    /// The watch ends with `invalid_request` at a change for which it compares a [`Time`](crate::table::Time) with a time in text.
+    /// The watch, or a consumer of its subscription, ends with `invalid_request` at a change for which it compares a
+    /// [`Time`](crate::table::Time) with a time in text.
     pub fn only_if(mut self, expression: &str) -> Self {
         self.predicate.text = Some(expression.to_owned());
         self
@@ -262,9 +262,21 @@ impl Watch<'_> {
         Ok(filter)
     }
 
+    /// Returns the filter for the node. Its predicate says which constants are times.
+    fn marked_filter(&self) -> Result<Filter, Error> {
+        let mut filter = self.check()?;
+        if let Some(times) = self.predicate.time_check() {
+            let invalid = |error| {
+                format!("cannot check the times of this expression: {error}; bind `time.as_micros()`")
+            };
+            filter.predicate = Some(times.marked().map_err(invalid).map_err(Error::invalid_request)?);
+        }
+        Ok(filter)
+    }
+
     /// Returns the parts that a subscription stores: the filter, and the revision after which it starts.
     pub(super) fn into_subscription(self) -> Result<(Bytes, Option<Revision>), Error> {
-        let filter = self.check()?;
+        let filter = self.marked_filter()?;
         if self.with_previous || self.progress.is_some() {
             return Err(Error::invalid_request(
                 "previous values and progress are options of a consumer, not of the subscription",
@@ -280,16 +292,6 @@ impl Watch<'_> {
         };
         Ok((filter.to_bytes(), after))
     }
-}
-
-/// Returns the filter that also selects the changes which the check of its times refuses.
-fn widened(mut filter: Filter, times: Option<&TimeCheck>) -> Result<Filter, Error> {
-    if let Some(times) = times {
-        let invalid =
-            |error| format!("cannot check the times of this expression: {error}; bind `time.as_micros()`");
-        filter.predicate = Some(times.widened().map_err(invalid).map_err(Error::invalid_request)?);
-    }
-    Ok(filter)
 }
 
 pub(super) fn check_progress(progress: Option<Duration>) -> Result<(), Error> {
@@ -308,9 +310,7 @@ impl<'a> IntoFuture for Watch<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let times = self.predicate.time_check();
-        let filter = self.check().and_then(|filter| widened(filter, times.as_ref()));
-        call::checked(filter, |filter| {
+        call::checked(self.marked_filter(), |filter| {
             let source = Source::Keys {
                 filter,
                 is_whole: self.is_whole,
@@ -318,18 +318,11 @@ impl<'a> IntoFuture for Watch<'a> {
             };
             let request = WatchRequest {
                 source,
-                with_previous: self.with_previous || times.is_some(),
+                with_previous: self.with_previous,
                 after: self.after,
                 progress: self.progress,
             };
-            let watcher = Watcher::open(self.concord, self.plan, request, self.orders);
-            let Some(check) = times else { return watcher };
-            let times = WatchedTimes {
-                check,
-                shows_previous: self.with_previous,
-                failed_after: None,
-            };
-            watcher.and_then(|opened| Operation::ready(opened.map(|watcher| watcher.checking(times))))
+            Watcher::open(self.concord, self.plan, request, self.orders)
         })
     }
 }

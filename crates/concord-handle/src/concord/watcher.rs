@@ -12,7 +12,6 @@ use futures::Stream;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
 use super::operation::Operation;
-use super::text_times::WatchedTimes;
 use super::unfinished::Deliveries;
 use super::{Concord, by_backend, spans};
 use crate::error::Error;
@@ -58,7 +57,7 @@ concord_core::wire_enums! {
 /// A stream of [`WatchBatch`]es, which ends after its first error. It holds at most one page of events, however far
 /// behind it is. Dropping one of its futures loses no events. If its server fails, the watcher of a remote handle
 /// continues on another one, and waits while none answers.
-pub struct Watcher(Open, Option<Deliveries>, Option<Box<WatchedTimes>>);
+pub struct Watcher(Open, Option<Deliveries>);
 
 #[cfg_attr(
     feature = "embedded",
@@ -97,23 +96,14 @@ impl Watcher {
                 local => Open::Local(local.watch(plan, request).await?),
                 remote => Open::Remote(remote.watch(plan, request, orders).await?),
             };
-            Ok(Self(open, deliveries, None))
+            Ok(Self(open, deliveries))
         });
         spans::around(spans::is_on().then_some("watch"), opening)
-    }
-
-    /// Makes the watcher end at a change that has a time as text.
-    pub(super) fn checking(mut self, times: WatchedTimes) -> Self {
-        self.2 = Some(Box::new(times));
-        self
     }
 
     /// Returns the position after all delivered events. Another watcher can continue from there with
     /// [`Watch::after`](crate::watch::Watch::after).
     pub fn position(&self) -> Position {
-        if let Some(position) = self.2.as_ref().and_then(|times| times.failed_after) {
-            return position;
-        }
         either!(&self.0, watcher => watcher.position())
     }
 
@@ -204,17 +194,7 @@ impl Stream for Watcher {
     type Item = Result<WatchBatch, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.2.as_ref().is_some_and(|times| times.failed_after.is_some()) {
-            return Poll::Ready(None);
-        }
-        let before = self.2.is_some().then(|| self.position());
-        let mut polled = either!(&mut self.0, watcher => watcher.poll_next_unpin(context));
-        if let (Poll::Ready(Some(Ok(batch))), Some(times)) = (&mut polled, &mut self.2)
-            && let Err(error) = times.check_batch(batch)
-        {
-            times.failed_after = before;
-            return Poll::Ready(Some(Err(error)));
-        }
+        let polled = either!(&mut self.0, watcher => watcher.poll_next_unpin(context));
         if let (Poll::Ready(Some(Ok(batch))), Some(deliveries)) = (&polled, &self.1) {
             deliveries.note(batch.revision, batch.is_complete());
         }

@@ -29,7 +29,7 @@ use super::condition::Only;
 use super::convert::{IntoValue, lifetime, ttl_millis};
 use super::lease::choose_lease;
 use super::operation::Operation;
-use super::text_times::{TimedSteps, with_cause};
+use super::text_times::{TimedSteps, check_before_write, with_cause};
 use super::txn::{Transaction, key};
 use super::write_id::identify;
 use super::{Concord, by_backend, call, spans};
@@ -219,10 +219,10 @@ pub trait WriteKind: Send {
         None
     }
 
-    /// Returns the query that runs before the write, if that selects its keys by a `Time`.
+    /// Returns the queries that run before the write, if its filter or its conditions have a `Time`.
     #[doc(hidden)]
-    fn checking_query(&self) -> Option<Box<TimedSteps>> {
-        None
+    fn checking_queries(&self) -> Vec<TimedSteps> {
+        Vec::new()
     }
 }
 
@@ -273,7 +273,7 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
         let lost = kind.fence_error();
         let adds_to = kind.adds_to();
         let time_check = kind.time_check();
-        let checking_query = kind.checking_query();
+        let checking_queries = kind.checking_queries();
         let mut request = kind
             .command()
             .and_then(|command| request(concord, command, idempotency_name, keeps_lifetime));
@@ -291,12 +291,12 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             K::checked_answer(reply, lost)
         }));
         let answer = spans::around(operation, answer);
-        let Some(query) = checking_query else {
+        if checking_queries.is_empty() {
             return answer;
-        };
+        }
         let mut plan = concord.read_plan();
         plan.timeout = timeout;
-        let checked = query.check_delete(concord, plan);
+        let checked = check_before_write(concord, plan, checking_queries);
         checked.and_then(|checked| call::checked(checked, |()| answer))
     }
 }
@@ -458,6 +458,10 @@ impl WriteKind for Put {
         self.only.time_check()
     }
 
+    fn checking_queries(&self) -> Vec<TimedSteps> {
+        self.only.checking_queries(&self.key)
+    }
+
     fn command(self) -> Result<Command, Error> {
         Ok(Command::Put {
             key: self.key?,
@@ -510,6 +514,10 @@ impl WriteKind for Delete {
 
     fn time_check(&self) -> Option<Box<TimeCheck>> {
         self.only.time_check()
+    }
+
+    fn checking_queries(&self) -> Vec<TimedSteps> {
+        self.only.checking_queries(&self.key)
     }
 
     fn command(self) -> Result<Command, Error> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -10,7 +11,8 @@ use super::link::{PATIENCE, open, remote, remote_with, remote_without};
 use super::shared_indexes::put_all;
 use crate::access::{Permission, Permissions};
 use crate::error::Error;
-use crate::table::Time;
+use crate::table::{TenantRow, Time};
+use crate::txn::{Transaction, key, prefix};
 use crate::{Concord, Config};
 
 const NOW: Time = Time::from_micros(5);
@@ -218,6 +220,10 @@ async fn reads_and_conditions_refuse_a_time_in_text_without_a_type() {
             "!(value.due > now && version == 1)",
             "has(value.due) ? value.due < now : false",
             "(has(value.due) ? value.due : 0) < now",
+            "(has(value.due) ? value.due + 1 : 0) < now",
+            "(value.due > 0 ? value.due : 0) < now",
+            "-value.due < now",
+            "value.due > 0 && value.due < now",
         ] {
             assert_refused(query(filter).await.err());
             assert_refused(query(filter).delete_where().await.err());
@@ -324,5 +330,260 @@ async fn a_watch_fails_at_the_change_that_has_a_time_in_text() {
         assert_refused(deletions.next().await.unwrap().err());
         table.clear().await.unwrap();
     }
+    node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_watch_notices_a_time_in_text_in_a_list() {
+    let db = open().await;
+    let watch = db.watch().only_if("now in value.due").bind("now", NOW);
+    let mut watcher = watch.await.unwrap();
+    put(&db, "t:a", json!([1, "never"])).await;
+    put(&db, "t:b", json!([1, TEXT])).await;
+    assert!(assert_refused(watcher.next().await.unwrap().err()).contains("t:b"));
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn each_consumer_of_a_subscription_stops_before_a_time_in_text() {
+    let node = open().await;
+    let due = node.watch().prefix("t:").only_if(DUE).bind("now", NOW);
+    node.create_subscription("due", due).await.unwrap();
+    let shown = node.subscription("due").await.unwrap().data.predicate;
+    assert_eq!(shown.as_deref(), Some("value.due < 5"));
+    for due in [json!(9), json!("never"), json!(1)] {
+        put(&node, "t:a", due).await;
+    }
+    let written = node.put_doc("t:b", &json!({"due": TEXT})).await.unwrap();
+    put(&node, "t:c", json!(2)).await;
+    for db in [node.clone(), remote(&node)] {
+        let mut consumer = db.consume("due").await.unwrap();
+        let first = consumer.next().await.unwrap().unwrap();
+        assert_eq!(first.events[0].key.to_string(), "t:a");
+        let message = assert_refused(consumer.next().await.unwrap().err());
+        assert!(
+            message.contains(&format!("t:b at revision {}", written.revision)),
+            "{message}"
+        );
+        assert!(consumer.next().await.is_none());
+        assert!(db.subscription("due").await.unwrap().data.acked < written.revision);
+    }
+    node.ack("due", written.revision).await.unwrap();
+    let mut consumer = node.consume("due").await.unwrap();
+    let next = consumer.next().await.unwrap().unwrap();
+    assert_eq!(next.events[0].key.to_string(), "t:c");
+    node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_write_whose_condition_meets_a_time_in_text_writes_nothing() {
+    let node = open().await;
+    put(&node, "t:a", json!(1)).await;
+    put(&node, "t:b", json!(TEXT)).await;
+    put(&node, "u:a", json!("never")).await;
+    let is_due = |name: &str| key(name).holds(DUE).bind("now", NOW);
+    for db in [node.clone(), remote(&node)] {
+        let revision = node.revision();
+        let txn = || {
+            db.txn()
+                .then(key("x").put("due"))
+                .otherwise(key("x").put("not due"))
+        };
+        let nested = || Transaction::new().when(is_due("t:b"));
+        for refused in [
+            txn().when(is_due("t:b")),
+            txn().when(prefix("t:").holds(DUE).bind("now", NOW)),
+            txn().then(nested()),
+            txn()
+                .when(is_due("u:a"))
+                .otherwise(Transaction::new().then(nested())),
+        ] {
+            assert!(assert_refused(refused.await.err()).contains("t:b"));
+        }
+        for differs in ["value.due != now", "!(value.due in [now])"] {
+            assert_refused(db.put("t:b", "x").if_true(differs).bind("now", NOW).await.err());
+            assert_refused(db.delete("t:b").if_true(differs).bind("now", NOW).await.err());
+        }
+        assert_eq!(node.revision(), revision);
+
+        assert!(txn().when(is_due("t:a")).await.unwrap().succeeded);
+        let unchecked = key("t:b").holds(DUE).bind("now", NOW.as_micros());
+        for other in [is_due("u:a"), is_due("absent"), unchecked] {
+            assert!(!txn().when(other).await.unwrap().succeeded);
+        }
+    }
+    node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn no_read_with_a_time_relies_on_an_index_of_a_calculation() {
+    let db = open().await;
+    let table = db.table::<Value>("t:");
+    // With so many other rows, a query prefers the index.
+    let rows = (0..1_500).map(|number| (format!("t:{number:04}"), json!({"due": 9})));
+    put_all(&db, rows.collect()).await;
+    put(&db, "t:a", json!(1)).await;
+    for (extractor, is_calculated) in [
+        ("value.due + 1", true),
+        ("value.due > 0 ? value.due : null", true),
+        ("has(value.due) ? value.due : -1", false),
+    ] {
+        db.ensure_index("due", extractor).await.unwrap();
+        let filter = format!("({extractor}) < now");
+        let query = || db.query().prefix("t:").filter(&filter).bind("now", NOW);
+        assert_eq!(query().await.unwrap().records.len(), 1, "{extractor}");
+        let lookup = table.lookup("due").before(NOW).await;
+        assert_eq!(lookup.is_err(), is_calculated, "{extractor}");
+
+        put(&db, "t:b", json!(TEXT)).await;
+        assert_refused(query().await.err());
+        assert_refused(query().count().await.err());
+        assert_refused(query().delete_where().await.err());
+        assert_refused(table.lookup("due").before(NOW).await.err());
+        let unchecked = table.lookup("due").before(NOW.as_micros()).await;
+        assert_eq!(unchecked.unwrap().len(), 1, "{extractor}");
+        db.delete("t:b").await.unwrap();
+        db.drop_index("due").await.unwrap();
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_digit_beyond_the_part_of_a_text_in_the_index_counts() {
+    let db = open().await;
+    db.ensure_index("due", "$.due").await.unwrap();
+    let rows = (0..1_500).map(|number| (format!("t:{number:04}"), json!({"due": 9})));
+    put_all(&db, rows.collect()).await;
+    let word = "x".repeat(600);
+    put(&db, "t:a", json!(word)).await;
+    let errors = errors_of_reads(&db).await;
+    assert!(errors.iter().all(Option::is_none), "{errors:?}");
+
+    put(&db, "t:b", json!(word + "2027")).await;
+    for error in errors_of_reads(&db).await {
+        assert!(assert_refused(error).contains("t:b"));
+    }
+    let with_text = db.revision();
+    put(&db, "t:b", json!(9)).await;
+    assert_refused(db.lookup("due").before(NOW).revision(with_text).await.err());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn selected_fields_and_the_order_are_checked_for_the_matches() {
+    let db = open().await;
+    put(&db, "t:a", json!(1)).await;
+    put(&db, "t:b", json!(TEXT)).await;
+    let query = || db.query().bind("now", NOW);
+    for query in [query().select("is_due", DUE), query().order_by("now - value.due")] {
+        assert_refused(query.clone().await.err());
+        assert_eq!(query.filter(r#"key == "t:a""#).await.unwrap().records.len(), 1);
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_transaction_checks_the_rows_that_it_has_written() {
+    let db = open().await;
+    db.ensure_index("due", "$.due").await.unwrap();
+    let table = db.table::<Value>("t:");
+    let found = db.transaction(async |tx| {
+        tx.put(&table, "a", &json!({"due": TEXT}))?;
+        tx.lookup(&table, "due").before(NOW).await
+    });
+    assert!(assert_refused(found.await.err()).contains("t:a"));
+    db.shutdown().await.unwrap();
+}
+
+/// Returns the tenant and the id of a row, or the key of one that has a time in text.
+fn outcome(row: Result<TenantRow<Value>, Error>) -> String {
+    let error = match row {
+        Ok(row) => return format!("{}/{}", row.tenant, row.id),
+        Err(error) => error,
+    };
+    let detail = error.details().find(|(name, _)| *name == "row");
+    let key = detail.unwrap().1.to_string();
+    assert!(assert_refused(Some(error)).contains(&key));
+    key
+}
+
+#[tokio::test]
+async fn a_time_in_text_stops_no_other_tenant() {
+    let node = Concord::open(Config::temporary().with_auth().request_timeout(PATIENCE))
+        .await
+        .unwrap();
+    let table = node.tenant_table::<Value>("t:").unwrap();
+    table.ensure_typed_index("due", "$.due").await.unwrap();
+    let long = "x".repeat(600);
+    for (key, due) in [
+        ("a:t:1", json!(1)),
+        ("a:t:2", json!(9)),
+        ("b:t:1", json!("2027")),
+        ("b:t:2", json!(2)),
+        ("b:t:3", json!(TEXT)),
+        ("b:t:4", json!(format!("{long}1"))),
+    ] {
+        put(&node, key, due).await;
+    }
+    let errors = ["b:t:1", "b:t:3", "b:t:4"];
+    let expected = [&["a/1", "b/2"][..], &errors].concat();
+    let outcomes = |rows: Vec<_>| -> Vec<String> { rows.into_iter().map(outcome).collect() };
+    let due = || table.lookup("due").before(NOW);
+    assert_eq!(outcomes(due().await.unwrap()), expected);
+    assert_eq!(outcomes(due().stream().collect().await), expected);
+    assert_eq!(
+        outcomes(due().descending().limit(2).await.unwrap()),
+        ["b/2", "a/1"]
+    );
+    let later = table.lookup("due").after(NOW).await.unwrap();
+    assert_eq!(outcomes(later), [&["a/2"][..], &errors].concat());
+    assert_refused(table.tenant("b").unwrap().lookup("due").before(NOW).await.err());
+
+    put(&node, "a:t:3", json!("never")).await;
+    put(&node, "a:t:4", json!(long)).await;
+    for limit in 1..=6 {
+        let mut page = due().limit(limit).page().await.unwrap();
+        // Later pages show the revision of the first one.
+        node.delete("b:t:3").await.unwrap();
+        let mut found = outcomes(page.rows);
+        while let Some(cursor) = page.cursor {
+            assert!(found.len().is_multiple_of(limit));
+            page = due().limit(limit).cursor(cursor).page().await.unwrap();
+            found.extend(outcomes(page.rows));
+        }
+        assert_eq!(found, expected, "{limit}");
+        put(&node, "b:t:3", json!(TEXT)).await;
+    }
+
+    let read = Permissions::of(&[Permission::Read]);
+    node.create_role_at("a", read, &["a:*"]).await.unwrap();
+    let token = node.create_token().role("a").await.unwrap();
+    let limited = node.as_principal(token.secret.expose());
+    let shown = limited.tenant_table::<Value>("t:").unwrap();
+    let page = shown.lookup("due").before(NOW).limit(1).page().await.unwrap();
+    assert!(page.cursor.is_none());
+    assert_eq!(outcomes(page.rows), ["a/1"]);
+    node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_remote_lookup_across_tenants_has_an_error_for_a_time_in_text() {
+    let node = open().await;
+    let table = remote(&node).tenant_table::<Value>("t:").unwrap();
+    table.ensure_typed_index("due", "($.kind, $.due)").await.unwrap();
+    for (key, kind, due) in [
+        ("a:t:1", "new", json!(TEXT)),
+        ("b:t:1", "new", json!(1)),
+        ("c:t:1", "old", json!(TEXT)),
+    ] {
+        node.put_doc(key, &json!({"kind": kind, "due": due}))
+            .await
+            .unwrap();
+    }
+    let rows = table.lookup("due").within("new").before(NOW).await.unwrap();
+    assert_eq!(
+        rows.into_iter().map(outcome).collect::<Vec<_>>(),
+        ["b/1", "a:t:1"]
+    );
     node.shutdown().await.unwrap();
 }

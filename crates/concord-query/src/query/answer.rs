@@ -17,6 +17,8 @@ pub(super) struct Asked<'a, 'q> {
     pub(super) view: &'a ReadView,
     pub(super) filter: &'q Filter,
     pub(super) times: Option<&'q TimeCheck>,
+    /// The checks of the selected fields and of the order.
+    pub(super) match_times: &'q [TimeCheck],
     /// The filter for the keys that the caller may see.
     pub(super) shown: Option<&'a dyn KeyFilter>,
     pub(super) output: Output,

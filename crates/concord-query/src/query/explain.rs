@@ -110,6 +110,7 @@ impl Query {
             view,
             filter,
             times: None,
+            match_times: &[],
             shown: None,
             output: Output::Keys,
             start: &Start::Now,

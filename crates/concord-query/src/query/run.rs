@@ -154,11 +154,13 @@ impl Query {
         let times = filter
             .predicate()
             .and_then(|predicate| TimeCheck::new(predicate, &self.times));
+        let match_times = self.checks_of_matches(output);
         let asked = Asked {
             query: self,
             view,
             filter: &filter,
             times: times.as_ref(),
+            match_times: &match_times,
             shown,
             output,
             start,
@@ -173,6 +175,7 @@ pub(super) struct Run<'a, 'q> {
     view: &'a ReadView,
     filter: &'q Filter,
     times: Option<&'q TimeCheck>,
+    match_times: &'q [TimeCheck],
     shown: Option<&'a dyn KeyFilter>,
     /// The number of keys that were skipped as hidden.
     hidden: usize,
@@ -240,6 +243,7 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
             view,
             filter: asked.filter,
             times: asked.times,
+            match_times: asked.match_times,
             shown: asked.shown,
             hidden: 0,
             may_skip: true,
@@ -300,15 +304,29 @@ impl<'a: 'q, 'q> Run<'a, 'q> {
         self.scanned += 1;
         self.work += 1;
         let arithmetic = self.view.arithmetic();
-        if let (Some(check), Some(record)) = (self.times, record)
-            && let Some(found) = text_time(check, self.filter, record, (self.now, arithmetic), &mut self.work)
-        {
-            self.damage = Some(QueryError::TextTime(found));
-            return ControlFlow::Break(());
+        let Some(record) = record else {
+            return ControlFlow::Continue(false);
+        };
+        if let Some(check) = self.times {
+            self.check_time(check, record)?;
         }
-        let matches =
-            record.is_some_and(|record| self.filter.holds(record, self.now, arithmetic, &mut self.work));
-        ControlFlow::Continue(matches)
+        if !self.filter.holds(record, self.now, arithmetic, &mut self.work) {
+            return ControlFlow::Continue(false);
+        }
+        for check in self.match_times {
+            self.check_time(check, record)?;
+        }
+        ControlFlow::Continue(true)
+    }
+
+    /// Ends the run if the result of an expression depends on a time that the record has as text.
+    fn check_time(&mut self, check: &TimeCheck, record: &RecordRef<'_>) -> ControlFlow<()> {
+        let rules = (self.now, self.view.arithmetic());
+        let Some(found) = text_time(check, self.filter, record, rules, &mut self.work) else {
+            return ControlFlow::Continue(());
+        };
+        self.damage = Some(QueryError::TextTime(found));
+        ControlFlow::Break(())
     }
 
     /// Like [`Run::look`], but passes a record that belongs to another part.

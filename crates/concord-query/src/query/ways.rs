@@ -96,6 +96,9 @@ impl<'a> Asked<'a, '_> {
         let accesses = self.view.accesses(self.filter);
         let keys = accesses.first().map(|(access, _)| access.clone());
         for (access, conjuncts) in accesses {
+            if !self.can_check(&access) {
+                continue;
+            }
             // An index may not reach back to the revision of the query. The keys do.
             if let Some(order) = self.order_of(&access)? {
                 ways.push(Way {

@@ -4,7 +4,7 @@ use core::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use concord_core::expr::{Expression, Scope, Variable};
+use concord_core::expr::{Expression, Scope, TextTime, TimeCheck, Variable};
 use concord_core::ids::Timestamp;
 use concord_core::key::{Key, KeyRange};
 use concord_core::view::{Change, ChangeKind};
@@ -200,7 +200,7 @@ pub struct Filter {
     /// The kinds of change.
     pub kinds: Kinds,
     /// A condition on the written record, or on the previous record if the key was deleted or expired. An
-    /// expression that fails counts as false.
+    /// expression that fails counts as false. It can be [marked](TimeCheck::marked) with the times that it has.
     pub predicate: Option<Expression>,
 }
 
@@ -245,23 +245,36 @@ impl Filter {
         self.kinds.contains(kind) && self.selector.may_match(key)
     }
 
-    /// Returns whether the filter selects a change. Adds the number of steps to `work`.
+    /// Returns the check of the times in the predicate, if it has any.
+    #[doc(hidden)]
     #[must_use]
-    pub(crate) fn admits(&self, change: &Change<'_>, work: &mut u64) -> bool {
+    pub fn time_check(&self) -> Option<TimeCheck> {
+        TimeCheck::of_marked(self.predicate.as_ref()?)
+    }
+
+    /// Returns whether the filter selects a change, or the time in text on which that depends. Adds the number of steps to `work`.
+    pub(crate) fn admits(
+        &self,
+        change: &Change<'_>,
+        times: Option<&TimeCheck>,
+        work: &mut u64,
+    ) -> Result<bool, TextTime> {
         if !self.kinds.contains(change.kind()) || !self.selector.matches(change.key(), work) {
-            return false;
+            return Ok(false);
         }
         let Some(predicate) = &self.predicate else {
-            return true;
+            return Ok(true);
         };
         let record = if change.kind().is_removal() {
             change.previous()
         } else {
             change.record()
         };
-        record.is_some_and(|record| {
-            let scope = Scope::of(&record, Timestamp::new(0)).with_arithmetic(change.arithmetic());
-            predicate.holds_within(&scope, work)
-        })
+        let Some(record) = record else { return Ok(false) };
+        let scope = Scope::of(&record, Timestamp::new(0)).with_arithmetic(change.arithmetic());
+        match times.and_then(|times| times.text_time(&scope, work)) {
+            Some(found) => Err(found),
+            None => Ok(predicate.holds_within(&scope, work)),
+        }
     }
 }

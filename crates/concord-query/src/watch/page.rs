@@ -1,5 +1,6 @@
 //! Reads the changes for a watcher from a view, page by page.
 
+use concord_core::expr::TextTime;
 use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_core::record::Record;
@@ -89,6 +90,9 @@ pub struct Page {
     pub position: Position,
     /// The size of the keys and values on the page in bytes.
     pub bytes: usize,
+    /// The time in text that the filter meets in the next change. No page continues past that change.
+    #[doc(hidden)]
+    pub text_time: Option<TextTime>,
 }
 
 /// Reads the changes that pass `filter`, after the position `after` and up to the revision `upto`, which is
@@ -129,10 +133,12 @@ pub fn read_shown(
         batches: Vec::new(),
         position: after,
         bytes: 0,
+        text_time: None,
     };
     if after.next_revision() > upto {
         return Ok(page);
     }
+    let times = filter.time_check();
     let (mut visits, mut events) = (0_usize, 0_usize);
     for change in open(view, after)? {
         if change.revision() > upto {
@@ -144,7 +150,15 @@ pub fn read_shown(
         }
         let mut work = 0;
         let is_shown = shown.is_none_or(|shown| shown.shows(change.key()));
-        let admits = is_shown && filter.admits(&change, &mut work);
+        let admitted = is_shown.then(|| filter.admits(&change, times.as_ref(), &mut work));
+        let admits = match admitted.unwrap_or(Ok(false)) {
+            Ok(admits) => admits,
+            Err(found) => {
+                page.text_time = Some(found);
+                settle(&mut page, change.revision());
+                return Ok(page);
+            }
+        };
         // A costly filter scans fewer changes before other watchers get their turn.
         let more = usize::try_from(work / STEPS_A_VISIT).unwrap_or(usize::MAX);
         visits = visits.saturating_add(1).saturating_add(more);

@@ -50,6 +50,12 @@ impl<'a> Filling<'a> {
     ) -> Result<Self, ViewError> {
         check_page_limit(request.limit, SCAN_PAGE_RECORDS_MAX)?;
         let index = view.ready_index(&request.name)?;
+        // The table `route:` shares only the rows of a tenant `route` with the index of `*:route:`, and would miss its others.
+        if let (Some(rows), LookupKeys::Range(keys)) = (index.definition.tenant_rows(), &request.keys)
+            && !rows.contains_range(keys)
+        {
+            return Err(ViewError::IndexOfOtherKeys);
+        }
         let resumed = request.after.as_ref().map(|position| position.revision);
         let revision = resumed.or(request.revision).unwrap_or(view.revision());
         view.check_revision(revision)?;

@@ -2,12 +2,16 @@
 
 use std::io;
 
+use bytes::Bytes;
 use concord_core::expr::{Expr, Expression, Literal, TimeCheck};
+use concord_core::limits::TXN_EVALUATIONS_MAX;
+use concord_core::txn::Keys;
 use concord_query::expression::Parameters;
 use serde::Serialize;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
-use crate::concord::text_times;
+use crate::concord::query::Step;
+use crate::concord::text_times::{self, TimedSteps};
 use crate::error::Error;
 use crate::shape::RowType;
 
@@ -66,8 +70,12 @@ impl Bindings {
         filters.try_for_each(|filter| text_times::check_type_for_filter(row, &filter, &self.times))
     }
 
-    pub(in crate::concord) fn into_constants(self) -> Result<Vec<(String, String)>, Error> {
-        self.constants
+    /// Returns the steps of a query with these bindings.
+    pub(in crate::concord) fn after(self, mut steps: Vec<Step>) -> Result<TimedSteps, Error> {
+        let constants = self.constants?.into_iter();
+        steps.extend(constants.map(|(name, constant)| Step::Bind(name, constant)));
+        let times = self.times;
+        Ok(TimedSteps { steps, times })
     }
 }
 
@@ -96,6 +104,24 @@ impl Predicate {
             return None;
         }
         TimeCheck::new(&self.clone().parse().ok()??, &self.bindings.times)
+    }
+
+    /// Returns the query that reads what a write evaluates this condition for, if the condition has a `Time`.
+    pub(in crate::concord) fn checking_query(&self, keys: &Keys) -> Option<TimedSteps> {
+        self.time_check()?;
+        let keys = match keys {
+            Keys::One(key) => {
+                let key = Bytes::copy_from_slice(key.as_bytes());
+                Step::Range(key.clone(), key)
+            }
+            Keys::Range(range) => Step::Within(range.clone()),
+        };
+        let steps = vec![
+            keys,
+            Step::Filter(self.text.clone()?),
+            Step::Limit(TXN_EVALUATIONS_MAX),
+        ];
+        self.bindings.clone().after(steps).ok()
     }
 
     pub(in crate::concord) fn parse(self) -> Result<Option<Expression>, Error> {

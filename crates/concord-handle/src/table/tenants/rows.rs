@@ -9,11 +9,12 @@ use concord_core::ids::Revision;
 use concord_core::record::Record;
 use concord_core::tenant_rows::TenantRows;
 use concord_core::view::LookupKeys;
-use futures::stream::{Stream, StreamExt as _, TryStreamExt as _};
+use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use serde::de::DeserializeOwned;
 
 use super::{TenantRow, TenantTable, of_tenant_row, owner};
-use crate::concord::{IndexValue, Lookup, Operation, Scan};
+use crate::concord::text_times::IndexTimes;
+use crate::concord::{IndexValue, Lookup, Operation, Page, Scan};
 use crate::error::Error;
 use crate::limits::SCAN_PAGE_DEFAULT;
 use crate::shape::RowType;
@@ -33,7 +34,8 @@ impl<T: DeserializeOwned> TenantTable<T> {
     /// Reads the rows of all tenants through an index, in the order of their values.
     ///
     /// Errors and consistency are those of [`Table::lookup`](crate::Table::lookup), with `not_found` unless the index covers
-    /// the rows of all tenants.
+    /// the rows of all tenants. A row that has text where the lookup has a [`Time`](crate::table::Time) gets `invalid_request` as its
+    /// result, at the latest after the last match.
     pub fn lookup(&self, index: impl AsRef<str>) -> RowsOfTenants<'_, T, Lookup<'_>> {
         let keys = LookupKeys::Tenants(self.rows.clone());
         let lookup = self.concord.lookup(index).plan(self.plan);
@@ -76,8 +78,11 @@ impl<T, R> RowsOfTenants<'_, T, R> {
 }
 
 impl<T: DeserializeOwned> TenantRow<T> {
-    fn read(rows: &TenantRows, record: &Record) -> Result<Self, Error> {
-        Self::of_key(rows, record.key.as_bytes(), |prefix| Row::read(prefix, record))
+    fn read(rows: &TenantRows, times: Option<&IndexTimes>, record: &Record) -> Result<Self, Error> {
+        Self::of_key(rows, record.key.as_bytes(), |prefix| {
+            times.map_or(Ok(()), |times| times.check(record))?;
+            Row::read(prefix, record)
+        })
     }
 
     /// `read` gets the prefix of the tenant's table.
@@ -95,8 +100,21 @@ impl<T: DeserializeOwned> TenantRow<T> {
     }
 }
 
+/// Returns the pages of a list in the form of those of a lookup. A list compares no times.
+fn list_pages(list: Scan<'_>) -> impl Stream<Item = Result<(Page, Option<IndexTimes>), Error>> + Send {
+    list.pages().map_ok(|page| (page, None))
+}
+
+/// Returns each record of a page with the fields that its read compares with a time.
+fn with_times(
+    records: Vec<Record>,
+    times: Option<IndexTimes>,
+) -> impl Stream<Item = Result<(Record, Option<IndexTimes>), Error>> + Send {
+    stream::iter(records).map(move |record| Ok((record, times.clone())))
+}
+
 macro_rules! reads {
-    ($($read:ident),+) => {$(
+    ($($read:ident: $pages:path),+) => {$(
         impl<'a, T: DeserializeOwned> RowsOfTenants<'a, T, $read<'a>> {
             /// Continues after an earlier page of the same read, at its revision. `None` starts at the first row.
             pub fn cursor(self, cursor: impl Into<Option<RowCursor>>) -> Self {
@@ -111,10 +129,11 @@ macro_rules! reads {
             /// Those of the whole read; `compacted` if the revision of the cursor was compacted; `invalid_request` if the
             /// cursor belongs to another table or read.
             pub async fn page(self) -> Result<RowPage<Result<TenantRow<T>, Error>>, Error> {
-                let page = self.limit.into_iter().fold(self.read, $read::limit).await;
-                let page = page.map_err(|error| RowCursor::explained(error, &self.rows.to_string()))?;
+                let mut pages = pin!($pages(self.limit.into_iter().fold(self.read, $read::limit)));
+                let first = pages.next().await.expect("a read has a first page");
+                let (page, times) = first.map_err(|error| RowCursor::explained(error, &self.rows.to_string()))?;
                 Ok(RowPage {
-                    rows: page.records.iter().map(|record| TenantRow::read(self.rows, record)).collect(),
+                    rows: page.records.iter().map(|record| TenantRow::read(self.rows, times.as_ref(), record)).collect(),
                     cursor: page.cursor.map(RowCursor::of_read),
                     revision: page.revision,
                 })
@@ -127,12 +146,12 @@ macro_rules! reads {
             /// Those of the read without a revision.
             pub async fn with_revision(self) -> Result<Listed<Result<TenantRow<T>, Error>>, Error> {
                 let limit = self.limit.unwrap_or(usize::MAX);
-                let mut pages = pin!(self.read.limit(limit.clamp(1, SCAN_PAGE_DEFAULT)).pages());
+                let mut pages = pin!($pages(self.read.limit(limit.clamp(1, SCAN_PAGE_DEFAULT))));
                 let mut listed = Listed { rows: Vec::new(), revision: Revision::EMPTY };
-                while let Some(page) = pages.try_next().await? {
+                while let Some((page, times)) = pages.try_next().await? {
                     listed.revision = page.revision;
                     let records = page.records.iter().take(limit - listed.rows.len());
-                    listed.rows.extend(records.map(|record| TenantRow::read(self.rows, record)));
+                    listed.rows.extend(records.map(|record| TenantRow::read(self.rows, times.as_ref(), record)));
                     if listed.rows.len() == limit {
                         break;
                     }
@@ -145,13 +164,17 @@ macro_rules! reads {
             pub fn stream(self) -> impl Stream<Item = Result<TenantRow<T>, Error>> + Send + use<'a, T> {
                 let rows = self.rows;
                 let limit = self.limit.unwrap_or(usize::MAX);
-                let records = self.read.limit(limit.clamp(1, SCAN_PAGE_DEFAULT)).records();
-                records.boxed().take(limit).map(move |record| TenantRow::read(rows, &record?))
+                let pages = $pages(self.read.limit(limit.clamp(1, SCAN_PAGE_DEFAULT))).boxed();
+                let records = pages.map_ok(|(page, times)| with_times(page.records, times)).try_flatten();
+                records.take(limit).map(move |found| {
+                    let (record, times) = found?;
+                    TenantRow::read(rows, times.as_ref(), &record)
+                })
             }
         }
     )+};
 }
-reads!(Scan, Lookup);
+reads!(Scan: list_pages, Lookup: Lookup::timed_pages);
 
 options!(RowsOfTenants, Lookup: within(leading: impl serde::Serialize),
     equal(value: impl Into<IndexValue>), from(value: impl Into<IndexValue>),

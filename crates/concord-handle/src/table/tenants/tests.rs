@@ -229,3 +229,24 @@ async fn job_that_copies_its_row_is_no_duplicate() {
     assert_refused(&refused, ErrorKind::UniqueViolation, "a:route:1");
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn an_index_of_all_tenants_refuses_a_table_that_it_does_not_cover() {
+    let (db, routes) = start(&[("acme", "a", "x"), ("route", "a", "x")]).await;
+    routes.ensure_typed_index("host", "$.host").await.unwrap();
+    for prefix in ["route:", "acme:", "acme:other:"] {
+        let table = db.table::<Route>(prefix);
+        table.put("b", &route("x")).await.unwrap();
+        let in_tx = db.transaction(async |tx| tx.lookup(&table, "host").equal("x").await);
+        let errors = [
+            in_tx.await.unwrap_err(),
+            table.lookup("host").equal("x").await.unwrap_err(),
+        ];
+        for error in &errors {
+            assert_refused(error, ErrorKind::NotFound, "covers this table");
+        }
+    }
+    let own = db.table::<Route>("acme:route:");
+    assert_eq!(own.lookup("host").equal("x").await.unwrap().len(), 1);
+    db.shutdown().await.unwrap();
+}

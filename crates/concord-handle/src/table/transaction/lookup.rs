@@ -125,15 +125,17 @@ impl Tx {
             .map_err(explained)
     }
 
-    /// Lets the node check the times of a lookup, at the revision of the transaction.
-    async fn check_times(&self, lookup: Lookup<'_>) -> Result<(), Error> {
+    /// Lets the node check the times of a lookup, at the revision of the transaction, and checks the rows that this has written.
+    async fn check_times(&self, lookup: Lookup<'_>, keys: &KeyRange) -> Result<(), Error> {
         let read = |plan: ReadPlan, revision: Option<Revision>| {
             let first = lookup.clone().plan(plan).keys_only().limit(1);
-            revision.into_iter().fold(first, Lookup::revision).into_future()
+            revision.into_iter().fold(first, Lookup::revision).timed_page()
         };
-        self.at_revision(read, |page: &LookupPage| page.revision)
-            .await
-            .map(drop)
+        let (_, Some(times)) = self.at_revision(read, |(page, _)| page.revision).await? else {
+            return Ok(());
+        };
+        let state = self.state.lock();
+        own_records(&state, keys).try_for_each(|record| times.check(&record))
     }
 
     /// Completes the rules of an index that calculates.
@@ -332,9 +334,11 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxLookup<'a, K, T>
             with_times: Option<Lookup<'t>>,
         ) -> Operation<'t, Result<Vec<(Key, Value)>, Error>> {
             Operation::waiting(async move {
-                let rows = tx.look_up(search?).await?;
+                let search = search?;
+                let keys = search.keys.clone();
+                let rows = tx.look_up(search).await?;
                 if let Some(lookup) = with_times {
-                    tx.check_times(lookup).await?;
+                    tx.check_times(lookup, &keys).await?;
                 }
                 Ok(rows)
             })

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use concord_core::expr::TextTime;
 use concord_core::ids::Revision;
 use concord_core::view::{ReadView, ViewError};
 use concord_query::watch::{self, Filter, Page, Position, WatchBatch};
@@ -176,6 +177,7 @@ impl Watcher {
         let page = self
             .page(&latest.view, upto, is_small)
             .map_err(|error| behind(self.position, error))?;
+        check_times(&page)?;
         let is_whole = page.batches.last().is_none_or(WatchBatch::is_complete);
         if is_scarce && (page.bytes > ANSWER_SMALL_BYTES || !is_whole) {
             self.turn = Some(Turn::new(page.bytes.max(WATCH_PAGE_BYTES)));
@@ -280,6 +282,15 @@ impl Watcher {
     }
 }
 
+/// Fails at a change in which the filter meets a time in text, once the events before it are delivered.
+fn check_times(page: &Page) -> Result<(), Error> {
+    let (Some(found), []) = (&page.text_time, page.batches.as_slice()) else {
+        return Ok(());
+    };
+    let revision = page.position.next_revision();
+    Err(TextTime::refusal(&format!("{found} at revision {revision}")))
+}
+
 /// Reserves the memory of the batches that wait behind the first one. Without it, the page ends after that batch.
 fn within_memory(page: Arc<Page>) -> (Arc<Page>, Option<Seat>) {
     let Some((first, rest)) = page.batches.split_first() else {
@@ -297,6 +308,7 @@ fn within_memory(page: Arc<Page>) -> (Arc<Page>, Option<Seat>) {
         batches: vec![first.clone()],
         position: first.position,
         bytes: first.size_bytes(),
+        text_time: None,
     };
     (Arc::new(shortened), None)
 }

@@ -15,7 +15,7 @@ use concord_query::IndexCursor;
 
 use super::lookup_rows::{not_covering, rules};
 use super::{Local, Reading};
-use crate::concord::text_times::refusal;
+use crate::concord::text_times::refusal_in;
 use crate::concord::{LookupPage, Operation};
 use crate::error::Error;
 use crate::limits;
@@ -80,8 +80,10 @@ impl Local {
             plan.continue_at(position.revision());
         }
         // Reads of the past and of many records may take long enough to delay other tasks of the runtime.
-        let is_long =
-            request.limit > limits::SCAN_PAGE_DEFAULT || request.revision.is_some() || cursor.is_some();
+        let is_long = request.limit > limits::SCAN_PAGE_DEFAULT
+            || request.revision.is_some()
+            || cursor.is_some()
+            || asked.returns_text_times(&request);
         if !is_long
             && !self.caller().is_restricted()
             && !room::is_scope()
@@ -107,6 +109,12 @@ impl Local {
             let search = seen.search(deadline);
             let is_over = move || tokio::time::Instant::now() >= deadline;
             let read = move || {
+                if asked.returns_text_times(&request) {
+                    let found = seen
+                        .view()
+                        .lookup_with_text_times(&request, times, seen.filter(), is_over);
+                    return asked.answer(&seen, &request, found, Ok(None));
+                }
                 let found = seen.view().lookup_until(&request, seen.filter(), is_over);
                 asked.answer(&seen, &request, found, asked.text_time(&seen, &request, is_over))
             };
@@ -166,6 +174,12 @@ struct Asked {
 }
 
 impl Asked {
+    /// Returns whether the page has the rows with a time in text, for which the handle gives errors. The row of one tenant must
+    /// not fail a lookup across all of them.
+    const fn returns_text_times(self, request: &IndexRequest) -> bool {
+        self.times != 0 && matches!(request.keys, LookupKeys::Tenants(_))
+    }
+
     /// Returns `None` if the lookup turns out to be costly.
     fn short_page(self, seen: &AuthorizedView, request: &IndexRequest) -> Option<Result<Found, Error>> {
         let found = seen
@@ -207,8 +221,7 @@ impl Asked {
         };
         let page = page(seen, request, found, self.keys_only)?;
         if let Some(field) = text_time? {
-            let name = &request.name;
-            return Err(refusal(&format!("index {name}: {field}")).with("index", name.to_string()));
+            return Err(refusal_in(request.name.as_str(), &field.to_string()));
         }
         Ok((page, index))
     }
@@ -249,10 +262,12 @@ pub(super) fn page(
 ) -> Result<LookupPage, Error> {
     let page = found.map_err(|error| {
         if error == ViewError::IndexNotFound {
-            Named::index(request.name.as_str()).not_found()
-        } else {
-            error.into()
+            return Named::index(request.name.as_str()).not_found();
         }
+        if error == ViewError::IndexOfOtherKeys {
+            return not_covering(&request.name);
+        }
+        error.into()
     })?;
     let mut records = page.records;
     if keys_only {

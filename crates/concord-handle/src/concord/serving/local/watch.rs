@@ -2,6 +2,7 @@
 
 use concord_auth::Read;
 use concord_core::error::CURRENT_REVISION;
+use concord_core::expr::TimeCheck;
 use concord_core::ids::Revision;
 use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::subscription::{Subscription, SubscriptionName};
@@ -156,10 +157,11 @@ fn filter_of(subscription: &Subscription) -> Result<Filter, Error> {
 impl SubscriptionInfo {
     fn new(subscription: &Subscription, now: Revision) -> Result<Self, Error> {
         let filter = filter_of(subscription)?;
+        let unmarked = filter.time_check().map(TimeCheck::into_predicate);
         Ok(Self {
             name: subscription.name.to_string(),
             selector: filter.selector.to_string(),
-            predicate: filter.predicate.as_ref().map(ToString::to_string),
+            predicate: unmarked.or(filter.predicate).as_ref().map(ToString::to_string),
             acked: subscription.acked,
             lag: now.get().saturating_sub(subscription.acked.get()),
             created_at: subscription.created_at,
