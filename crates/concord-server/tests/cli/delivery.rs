@@ -273,8 +273,10 @@ async fn a_prefix_needs_a_setting_unless_it_is_optional() {
 #[tokio::test]
 async fn large_files_and_values_are_read_or_refused_with_little_memory() {
     let setup = Setup::new().await;
+    // The cap also counts the code, which is about 80 MiB larger without optimization.
+    let cap_kib = (256 + if cfg!(debug_assertions) { 80 } else { 0 }) << 10;
     let capped = |line: &str| {
-        let script = format!("ulimit -v 262144; exec \"$0\" {line} --timeout 60s > /dev/null");
+        let script = format!("ulimit -v {cap_kib}; exec \"$0\" {line} --timeout 60s > /dev/null");
         let mut command = Command::new("sh");
         command.args(["-c", &script]).arg(concord().get_program());
         command.env("CONCORD_ENDPOINTS", setup.cluster.nodes[0].http.to_string());
