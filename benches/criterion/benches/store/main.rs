@@ -5,6 +5,7 @@
 mod nodes;
 mod operations;
 mod tenants;
+mod threads;
 
 use std::time::{Duration, Instant};
 
@@ -119,6 +120,6 @@ criterion_group! {
         .sample_size(20)
         .warm_up_time(Duration::from_secs(1))
         .measurement_time(Duration::from_secs(3));
-    targets = one_node, three_nodes, tenants::tenants
+    targets = one_node, three_nodes, tenants::tenants, threads::threads
 }
 criterion_main!(benches);
