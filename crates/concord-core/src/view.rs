@@ -297,21 +297,35 @@ impl ReadView {
         self.now
     }
 
-    /// Returns this view with its clock advanced by `age`, the time since the last entry. While all deadlines are
-    /// distant, entries are rare, and remaining lifetimes would otherwise stand still. `None`: the clock is recent, or
-    /// nothing can expire. The clock stays far before the first deadline (I17).
+    /// Returns the clock advanced by `age`, the time since the last entry. While all deadlines are distant, entries are
+    /// rare, and remaining lifetimes would otherwise stand still. A clock stays as it is if it is recent, or if nothing can
+    /// expire. It stays far before the first deadline (I17).
     #[doc(hidden)]
     #[inline]
-    pub fn advanced(&self, age: impl FnOnce() -> Millis) -> Option<Self> {
+    #[must_use]
+    pub fn now_after(&self, age: impl FnOnce() -> Millis) -> Timestamp {
         /// Up to this age, in milliseconds, a clock counts as recent.
         const RECENT_MS: u64 = 200;
-        let left = self.state.first_deadline?.since(self.state.now).get();
+        let Some(deadline) = self.state.first_deadline else {
+            return self.now;
+        };
+        let left = deadline.since(self.state.now).get();
         let most = (left / 100).max(crate::limits::sole_voter_rest_ms(left));
-        let by = (most > RECENT_MS).then(|| age().get().min(most))?;
-        (by > RECENT_MS).then(|| Self {
-            state: Arc::clone(&self.state),
-            now: self.state.now.plus(Millis::new(by)),
-        })
+        if most <= RECENT_MS {
+            return self.now;
+        }
+        match age().get().min(most) {
+            ..=RECENT_MS => self.now,
+            by => self.state.now.plus(Millis::new(by)),
+        }
+    }
+
+    /// Returns this view with the clock that [`ReadView::now_after`] has given.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn at(mut self, now: Timestamp) -> Self {
+        self.now = now;
+        self
     }
 
     /// Returns a weak reference to the state, which all clones of this view share.
@@ -419,6 +433,14 @@ impl ReadView {
     #[must_use]
     pub fn get_pinned(&self, key: &[u8]) -> Option<PinnedRecord> {
         self.state.live.get_pinned(key).and_then(PinnedRecord::new)
+    }
+
+    /// Does the same as [`ReadView::get_pinned`], but copies a small record. A pin changes a reference count, for which all
+    /// threads that read neighbouring keys contend.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn get_copied(&self, key: &[u8]) -> Option<PinnedRecord> {
+        PinnedRecord::new(self.state.live.get(key)?.into())
     }
 
     /// Returns whether `key` exists.

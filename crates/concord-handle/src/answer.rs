@@ -84,8 +84,8 @@ impl Remaining {
     }
 }
 
-/// A key that was read. It refers to data of the store and copies a part only when you request an owned value. Drop
-/// it soon, because it keeps that part of the store in memory.
+/// A key that was read. It can refer to data of the store, and then keeps that part of the store in memory. So drop it
+/// soon.
 #[derive(Clone)]
 pub struct Entry {
     found: ReadResult,

@@ -13,7 +13,7 @@ pub use concord_core::options::ReadPlan;
 
 #[cfg(feature = "embedded")]
 pub use concord_node::{
-    LocalNode, WeakNode as WeakConcord,
+    LocalNode, Sharded, WeakNode as WeakConcord,
     authorizer::{Caller, unauthorized},
     backup::{counts as backup_counts, in_words as storage_in_words, policy_of as backup_policy},
     compression::blocking,
@@ -21,9 +21,7 @@ pub use concord_node::{
         Bound, Interface, Running, Server, certificate_warnings, check_root_token, running_majority,
     },
     load,
-    metrics::{
-        Largest, OTHERS, Operation, Process, QueueFigures, Queues, Requests, TenantRequests, counting_place,
-    },
+    metrics::{Largest, OTHERS, Operation, Process, QueueFigures, Queues, Requests, TenantRequests},
     not_found::key_not_found,
     prometheus, room,
     service::{AuthorizedView, Service, batch_too_large, random, store_capacity},

@@ -223,8 +223,22 @@ impl<T: DeserializeOwned> Table<T> {
     ///
     /// `invalid_value` if the record does not fit `T`; otherwise those of [`Concord::get`].
     pub async fn get(&self, id: impl Display) -> Result<Option<Row<T>>, Error> {
-        let key = self.key(id);
-        let answer = self.concord.get(&key).plan(self.plan).only_record().await;
+        let mut key = self.key(id);
+        // A loop of gets lets other tasks run. This comes before the row exists, because `T` need not be `Send`.
+        tokio::task::coop::consume_budget().await;
+        let reading = {
+            let mut row = None;
+            let get = self.concord.get(&key).plan(self.plan).only_record();
+            let Some(reading) = get.unless_taken(|record| {
+                row = Row::<T>::of_document(String::new(), record);
+                row.is_some()
+            }) else {
+                key.drain(..self.prefix.len());
+                return Ok(row.map(|row| Row { id: key, ..row }));
+            };
+            reading
+        };
+        let answer = reading.await;
         // Matched in place, because each `?`, `map` and `transpose` would copy the answer or the row.
         match answer {
             Ok(Answer {

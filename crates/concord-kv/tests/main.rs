@@ -7,6 +7,7 @@ mod memory;
 mod metrics;
 mod operated;
 mod policy_changes;
+mod readers;
 mod recovery;
 mod tenant_errors;
 mod testing;

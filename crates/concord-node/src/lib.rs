@@ -15,6 +15,7 @@ mod requests;
 mod error;
 pub mod limits;
 mod os;
+mod sharded;
 pub mod surroundings;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -33,3 +34,5 @@ pub use lifecycle::compose::own_thread::run as on_own_thread;
 pub use lifecycle::directory::open;
 pub use lifecycle::local::{LocalNode, Readiness, WeakNode};
 pub use lifecycle::open_error::{OpenError, OpenErrorKind};
+#[doc(hidden)]
+pub use sharded::Sharded;

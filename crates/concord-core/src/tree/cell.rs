@@ -100,6 +100,7 @@ impl OwnedCell {
 impl Deref for OwnedCell {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
             Repr::Own(bytes) => bytes,
@@ -170,14 +171,21 @@ enum Pin {
     Page(Arc<Leaf>, Range<usize>),
     /// The cell is the newest patch of this slot that the tree has seen.
     Patch(Arc<Leaf>, usize, Seen),
-    Shared(Arc<[u8]>),
+    Owned(OwnedCell),
+}
+
+impl From<Cell<'_>> for PinnedCell {
+    #[inline]
+    fn from(cell: Cell<'_>) -> Self {
+        Self(Pin::Owned(cell.to_owned()))
+    }
 }
 
 impl PinnedCell {
     #[inline]
     pub(super) fn new(leaf: &Arc<Leaf>, slot: usize, seen: Seen) -> Self {
         if let Some(shared) = leaf.large(slot) {
-            return Self(Pin::Shared(Arc::clone(shared)));
+            return Cell::shared(shared).into();
         }
         Self(match leaf.locate_in_page(slot, seen) {
             Some(range) => Pin::Page(Arc::clone(leaf), range),
@@ -194,7 +202,7 @@ impl Deref for PinnedCell {
         match &self.0 {
             Pin::Page(leaf, range) => leaf.page().get(range.clone()).unwrap_or_default(),
             Pin::Patch(leaf, slot, seen) => patched(leaf, *slot, *seen),
-            Pin::Shared(bytes) => bytes,
+            Pin::Owned(cell) => cell,
         }
     }
 }

@@ -9,6 +9,7 @@ use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::Key;
 use concord_core::limits;
 use concord_core::options::ReadConsistency;
+use concord_core::record::RecordRef;
 use concord_core::settings::Settings;
 use concord_core::view::{Author, Direction, HistoryRequest, Version};
 use concord_value::read_stored;
@@ -212,6 +213,27 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> Get<'a, K> {
     pub fn revision(mut self, revision: Revision) -> Self {
         self.revision = Some(revision);
         self
+    }
+
+    /// Starts the read. If a node in this process has a small record at once, it first lends that to `take`, which saves
+    /// its copy. `None`: `take` has returned `true`, and the read is done.
+    #[inline]
+    #[cfg_attr(
+        not(feature = "embedded"),
+        expect(unused_variables, reason = "only a node lends records")
+    )]
+    pub(crate) fn unless_taken(
+        self,
+        take: impl FnOnce(RecordRef<'_>) -> bool,
+    ) -> Option<<Self as IntoFuture>::IntoFuture> {
+        if self.revision.is_some() || spans::is_on() {
+            return Some(self.into_future());
+        }
+        let concord = self.concord;
+        by_backend! { concord.answering(),
+            local => local.get_unless_taken(self.plan, self.key, take),
+            _ => Some(self.into_future()),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::future::{IntoFuture, ready};
 use std::marker::PhantomData;
 
 use concord_core::key::Key;
-use concord_core::record::Record;
+use concord_core::record::{Record, RecordRef};
 use futures::stream::{BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use serde::de::DeserializeOwned;
 
@@ -137,24 +137,31 @@ impl<T: DeserializeOwned> Row<T> {
     /// Reads a record whose key starts with `prefix`. Only text, a compressed value and an error need a copy of it.
     #[cfg(feature = "embedded")]
     #[inline]
-    pub(super) fn of_view(prefix: &str, record: concord_core::record::RecordRef<'_>) -> Result<Self, Error> {
-        let stored = record.stored();
-        if stored.format() == concord_core::value::ValueFormat::Document
-            && !stored.is_packed()
-            && let Some(Ok(id)) = record.key().get(prefix.len()..).map(str::from_utf8)
-            && let Ok(value) = concord_value::read_stored(stored.format(), stored.bytes())
+    pub(super) fn of_view(prefix: &str, record: RecordRef<'_>) -> Result<Self, Error> {
+        if let Some(Ok(id)) = record.key().get(prefix.len()..).map(str::from_utf8)
+            && let Some(row) = Self::of_document(id.to_owned(), record)
         {
-            return Ok(Self {
-                id: id.to_owned(),
-                value,
-                create_revision: record.create_revision(),
-                mod_revision: record.mod_revision(),
-                version: record.version(),
-                expires_at: record.expires_at(),
-                lease: record.lease(),
-            });
+            return Ok(row);
         }
         Self::read(prefix, &record.to_record()?)
+    }
+
+    /// Reads a record in place, if it is an uncompressed document that fits `T`.
+    #[inline]
+    pub(super) fn of_document(id: String, record: RecordRef<'_>) -> Option<Self> {
+        let stored = record.stored();
+        if stored.format() != concord_core::value::ValueFormat::Document || stored.is_packed() {
+            return None;
+        }
+        Some(Self {
+            id,
+            value: concord_value::read_stored(stored.format(), stored.bytes()).ok()?,
+            create_revision: record.create_revision(),
+            mod_revision: record.mod_revision(),
+            version: record.version(),
+            expires_at: record.expires_at(),
+            lease: record.lease(),
+        })
     }
 
     /// Reads the entry of a key that starts with `prefix`, without a copy of its key or value.

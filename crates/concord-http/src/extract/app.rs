@@ -38,7 +38,8 @@ pub(crate) type Shared = Arc<Common>;
 pub(crate) struct App {
     pub(crate) concord: Concord,
     pub(crate) body_bytes_max: usize,
-    /// The metrics of the main listener, also for requests to the metrics listener. `None`: there is no main listener.
+    /// The metrics of the main listener, also for requests to the metrics listener. `None`: there is no main listener,
+    /// or the route needs none.
     pub(crate) stats: Option<Arc<HttpStats>>,
 }
 

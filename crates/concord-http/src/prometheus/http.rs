@@ -10,11 +10,8 @@ use axum::http::{Method, StatusCode};
 use concord_raft::stats::{Counter, Histogram, HistogramCounts};
 
 use crate::templates::Routes;
-use concord_kv::interface::counting_place;
+use concord_kv::interface::Sharded;
 use concord_kv::interface::prometheus::HttpMetrics;
-
-/// The number of separate sets of counters. Threads that count at the same time mostly use different ones.
-const SHARDS: usize = 4;
 
 /// The results of requests. `gone`: the client disconnected before the response.
 const ENDS: [&str; 6] = ["2xx", "3xx", "4xx", "5xx", "other", "gone"];
@@ -27,14 +24,16 @@ const METHODS: [&str; 6] = ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH"];
 /// The labels for unknown routes, and for methods that a route does not have.
 pub(super) const NO_ROUTE: (&str, &str) = ("_other", "_other");
 
-/// The counters of some threads for one route and method.
+/// The counters of one thread for one route and method.
 #[derive(Debug, Default)]
 struct Answers {
     ends: [Counter; ENDS.len()],
     times: Histogram,
 }
 
-#[derive(Debug)]
+/// The counters of one thread. Aligned, so that neither they nor their reference count share a cache line.
+#[derive(Debug, Default)]
+#[repr(align(128))]
 struct Shard {
     /// One entry for each series, in order, and a last one for unknown routes.
     answers: Box<[Answers]>,
@@ -53,7 +52,7 @@ pub(crate) struct HttpStats {
     numbers: Vec<[Option<usize>; METHODS.len()]>,
     /// The route and method of each series.
     series: Vec<(String, &'static str)>,
-    shards: Box<[Shard]>,
+    shards: Sharded<Arc<Shard>>,
     connections_max: u64,
 }
 
@@ -78,16 +77,8 @@ impl HttpStats {
             numbers.push(own);
         }
         series.push((concord_remote::api::calls::PATH.to_owned(), "CALL"));
-        let shard = || Shard {
-            answers: (0..=series.len()).map(|_| Answers::default()).collect(),
-            arrived: Counter::default(),
-            received_bytes: Counter::default(),
-            sent_bytes: Counter::default(),
-            connected: Counter::default(),
-            disconnected: Counter::default(),
-        };
         Self {
-            shards: (0..SHARDS).map(|_| shard()).collect(),
+            shards: Sharded::default(),
             routes,
             numbers,
             series,
@@ -96,7 +87,7 @@ impl HttpStats {
     }
 
     /// Records the start of a request. Its result is counted when it is answered, or when its client disconnects.
-    pub(crate) fn arrived(self: &Arc<Self>, method: &Method, path: &str) -> Underway {
+    pub(crate) fn arrived(&self, method: &Method, path: &str) -> Underway {
         let route = self.routes.number_of(path);
         let methods = route.and_then(|route| self.numbers.get(route));
         let place = METHODS.iter().position(|known| *known == method.as_str());
@@ -109,12 +100,11 @@ impl HttpStats {
         self.begin(self.series.len() - 1)
     }
 
-    fn begin(self: &Arc<Self>, series: usize) -> Underway {
-        if let Some(shard) = self.shard() {
-            shard.arrived.add(1);
-        }
+    fn begin(&self, series: usize) -> Underway {
+        let shard = self.shard();
+        shard.arrived.add(1);
         Underway {
-            stats: Arc::clone(self),
+            shard: Arc::clone(shard),
             series,
             began: Instant::now(),
             end: GONE,
@@ -123,32 +113,32 @@ impl HttpStats {
 
     /// Counts bytes that were read from a connection.
     pub(crate) fn received(&self, bytes: usize) {
-        if let Some(shard) = self.shard() {
-            shard.received_bytes.add(bytes as u64);
-        }
+        self.shard().received_bytes.add(bytes as u64);
     }
 
     /// Counts bytes that were written to a connection.
     pub(crate) fn sent(&self, bytes: usize) {
-        if let Some(shard) = self.shard() {
-            shard.sent_bytes.add(bytes as u64);
-        }
+        self.shard().sent_bytes.add(bytes as u64);
     }
 
     /// Counts a connection as open until the returned value is dropped.
     pub(crate) fn connected(self: &Arc<Self>) -> Connected {
-        if let Some(shard) = self.shard() {
-            shard.connected.add(1);
-        }
-        Connected(Arc::clone(self))
+        let shard = self.shard();
+        shard.connected.add(1);
+        Connected(Arc::clone(shard))
     }
 
-    fn shard(&self) -> Option<&Shard> {
-        self.shards.get(counting_place() % SHARDS)
+    fn shard(&self) -> &Arc<Shard> {
+        self.shards.own_or(|| {
+            Arc::new(Shard {
+                answers: (0..=self.series.len()).map(|_| Answers::default()).collect(),
+                ..Shard::default()
+            })
+        })
     }
 
     fn sum(&self, of: impl Fn(&Shard) -> &Counter) -> u64 {
-        self.shards.iter().map(|shard| of(shard).get()).sum()
+        self.shards.all().map(|shard| of(shard).get()).sum()
     }
 
     fn each(&self, mut visit: impl FnMut(&str, &str, &[&Answers])) {
@@ -157,7 +147,7 @@ impl HttpStats {
             .iter()
             .map(|(route, method)| (route.as_str(), *method));
         for (number, (route, method)) in series.chain([NO_ROUTE]).enumerate() {
-            let answers = self.shards.iter().filter_map(|shard| shard.answers.get(number));
+            let answers = self.shards.all().filter_map(|shard| shard.answers.get(number));
             visit(route, method, &answers.collect::<Vec<_>>());
         }
     }
@@ -170,7 +160,7 @@ impl HttpMetrics for HttpStats {
 
     fn in_flight(&self) -> u64 {
         // Read the ended requests first: all of them have been counted as arrived by then.
-        let all = self.shards.iter().flat_map(|shard| &shard.answers);
+        let all = self.shards.all().flat_map(|shard| &shard.answers);
         let ended: u64 = all.flat_map(|answers| &answers.ends).map(Counter::get).sum();
         self.sum(|shard| &shard.arrived).saturating_sub(ended)
     }
@@ -216,7 +206,8 @@ impl HttpMetrics for HttpStats {
 /// A request in progress.
 #[derive(Debug)]
 pub(crate) struct Underway {
-    stats: Arc<HttpStats>,
+    /// That of the thread on which it has arrived.
+    shard: Arc<Shard>,
     series: usize,
     began: Instant,
     end: usize,
@@ -237,8 +228,7 @@ impl Underway {
 
 impl Drop for Underway {
     fn drop(&mut self) {
-        let shard = self.stats.shard();
-        let Some(answers) = shard.and_then(|shard| shard.answers.get(self.series)) else {
+        let Some(answers) = self.shard.answers.get(self.series) else {
             return;
         };
         answers.times.record_time(self.began.elapsed());
@@ -250,13 +240,11 @@ impl Drop for Underway {
 
 /// An open connection.
 #[derive(Debug)]
-pub(crate) struct Connected(Arc<HttpStats>);
+pub(crate) struct Connected(Arc<Shard>);
 
 impl Drop for Connected {
     fn drop(&mut self) {
-        if let Some(shard) = self.0.shard() {
-            shard.disconnected.add(1);
-        }
+        self.0.disconnected.add(1);
     }
 }
 

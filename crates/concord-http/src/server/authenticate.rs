@@ -15,6 +15,7 @@ use tower_http::cors::CorsLayer;
 
 use crate::extract::app::App;
 use crate::prometheus::HttpStats;
+use crate::routes::KEYS;
 use crate::routes::login::Visitor;
 use crate::server::intake::Intake;
 use concord_kv::interface::Caller;
@@ -146,10 +147,16 @@ impl Authenticator {
             let timeout = self.concord.request_timeout();
             self.concord.service().admit(caller, timeout).await?
         };
+        // The routes of keys need no metrics, and all threads would contend for their reference count.
+        let stats = if path.starts_with(KEYS) {
+            None
+        } else {
+            self.stats.clone()
+        };
         Ok(App {
             concord: self.concord.on_behalf_of(caller),
             body_bytes_max: self.body_bytes_max,
-            stats: self.stats.clone(),
+            stats,
         })
     }
 

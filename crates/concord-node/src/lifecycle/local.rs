@@ -10,6 +10,7 @@ mod engine;
 pub(crate) mod latest;
 mod overdue;
 mod recovery;
+mod reference;
 pub(crate) mod running;
 mod secret;
 pub(crate) mod trials;
@@ -33,6 +34,7 @@ use tokio::sync::watch;
 
 pub use self::cluster::Readiness;
 use self::latest::Latest;
+use self::reference::Reference;
 use self::running::Running;
 use crate::error::Error;
 use crate::requests::authorizer::Caller;
@@ -45,7 +47,7 @@ const REQUESTS_BEFORE_CLOSING: Duration = Duration::from_secs(1);
 /// [`LocalNode::shutdown`], or until the last clone is dropped.
 #[derive(Clone)]
 pub struct LocalNode {
-    inner: Arc<Inner>,
+    inner: Arc<Reference<Inner>>,
     caller: Caller,
     /// The idempotency key of a change of the policy: see [`LocalNode::once`].
     once: Option<Arc<KeyedRequest>>,
@@ -92,7 +94,7 @@ impl LocalNode {
     fn of(inner: Arc<Inner>) -> Self {
         Self {
             request_timeout: inner.request_timeout,
-            inner,
+            inner: Reference::new(inner),
             caller: Caller::Embedder,
             once: None,
         }
@@ -102,7 +104,7 @@ impl LocalNode {
     #[must_use]
     pub fn on_behalf_of(&self, caller: Caller) -> Self {
         Self {
-            inner: Arc::clone(&self.inner),
+            inner: self.inner.for_this_thread(),
             caller,
             once: None,
             request_timeout: self.request_timeout,
@@ -131,7 +133,7 @@ impl LocalNode {
 
     /// Returns a reference that does not keep the node running.
     pub fn downgrade(&self) -> WeakNode {
-        WeakNode(Arc::downgrade(&self.inner))
+        WeakNode(self.inner.downgrade())
     }
 
     /// Returns the service, which authorizes and executes requests.

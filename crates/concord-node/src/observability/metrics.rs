@@ -9,8 +9,9 @@ mod tenants;
 
 pub use self::queues::{QueueFigures, Queues, tenants_with_queues};
 pub(crate) use self::removals::Removals;
-pub use self::requests::{Operation, Requests, place as counting_place};
+pub use self::requests::{Operation, Requests};
 pub(crate) use self::services::Services;
+pub(crate) use self::tenants::Series;
 pub use self::tenants::stored::Largest;
 pub use self::tenants::{OTHERS, TenantRequests};
 pub use crate::os::process::Process;

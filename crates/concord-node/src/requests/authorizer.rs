@@ -12,33 +12,30 @@
 //! therefore ends with the next view. Not here: the rights that each request needs (`concord_auth`), and the execution
 //! of requests (`service`).
 
+mod kept;
 pub(crate) mod uses;
 mod view;
 mod visibility;
 
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use concord_auth::{
-    LoggedIn, Name, Policy, Principal, Request, Secret, SharedRights, ShownLogin, TokenHash, authorize,
-};
+use concord_auth::{LoggedIn, Name, Policy, Principal, Request, Secret, ShownLogin, TokenHash, authorize};
 use concord_core::ids::{Millis, Timestamp};
 use concord_core::view::ReadView;
 use concord_raft::Views;
 use concord_raft::os::OsClock;
 use concord_raft::ports::Clock;
-use parking_lot::RwLock;
 
-use self::uses::{LastUsed, Uses};
+use self::kept::{Borrowed, Kept, Shown};
+use self::uses::Uses;
 pub use self::view::{AuthorizedView, CursorSeal};
 pub use self::visibility::{KeyVisibility, keys_of};
 use crate::configuration::settings::AuthMode;
 use crate::error::{Error, ErrorKind};
-use crate::limits::PRINCIPALS_KEPT_MAX;
+use crate::requests::rates::Meter;
 
 /// The caller of a handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,114 +112,43 @@ impl Caller {
     }
 }
 
-/// A cache of recent callers, for one revision of the policy.
-#[derive(Debug, Default)]
-struct Kept {
-    policy_revision: u64,
-    by_hash: HashMap<[u8; 32], Known, BuildHasherDefault<FirstBytes>>,
-    by_name: HashMap<Arc<Name>, Known>,
-    by_login: HashMap<LoggedIn, Known>,
-    rights: SharedRights,
-}
-
-/// A hasher for SHA-256 hashes, which are already evenly distributed. No client can choose hashes with equal first
-/// bytes among the valid ones.
-#[derive(Debug, Default)]
-struct FirstBytes(u64);
-
-impl Hasher for FirstBytes {
-    fn write(&mut self, bytes: &[u8]) {
-        self.0 = bytes
-            .first_chunk()
-            .map_or(self.0, |first| u64::from_le_bytes(*first));
-    }
-
-    fn write_usize(&mut self, _: usize) {
-        // The length of the hash, which is always the same.
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
-}
-
-#[derive(Debug)]
-struct Known {
-    principal: Arc<Principal>,
-    noted: LastUsed,
-}
-
-/// The key by which a caller is looked up.
-#[derive(Clone, Copy)]
-enum Shown<'a> {
-    Secret(&'a TokenHash),
-    Certificate(&'a Arc<Name>),
-    Login(&'a ShownLogin),
-    User(&'a LoggedIn),
-}
-
-impl Kept {
-    fn get(&self, shown: Shown<'_>) -> Option<&Known> {
-        match shown {
-            Shown::Secret(hash) => self.by_hash.get(hash.as_bytes()),
-            Shown::Certificate(name) => self.by_name.get(name),
-            Shown::Login(login) => self.by_hash.get(login.hash().as_bytes()),
-            Shown::User(login) => self.by_login.get(login),
-        }
-    }
-
-    fn keep(&mut self, shown: Shown<'_>, mut principal: Principal, noted: LastUsed) -> Arc<Principal> {
-        if self.by_hash.len() + self.by_name.len() + self.by_login.len() >= PRINCIPALS_KEPT_MAX {
-            self.clear();
-        }
-        self.rights.share(&mut principal);
-        let principal = Arc::new(principal);
-        let known = Known {
-            principal: Arc::clone(&principal),
-            noted,
-        };
-        match shown {
-            Shown::Secret(hash) => self.by_hash.insert(*hash.as_bytes(), known),
-            Shown::Certificate(name) => self.by_name.insert(Arc::clone(name), known),
-            Shown::Login(login) => self.by_hash.insert(*login.hash().as_bytes(), known),
-            Shown::User(login) => self.by_login.insert(*login, known),
-        };
-        principal
-    }
-
-    fn clear(&mut self) {
-        self.by_hash.clear();
-        self.by_name.clear();
-        self.by_login.clear();
-        self.rights.clear();
-    }
-}
-
-/// An authenticated principal for a short time. The principals that are the same for all callers are borrowed: if each
-/// request counted a reference, all threads would contend for one counter.
+/// An authenticated principal for a short time. It is borrowed: if each request counted a reference, all threads would
+/// contend for one counter.
 #[derive(Debug)]
 pub(crate) enum Identified<'a> {
     Fixed(&'a Arc<Principal>),
-    Known(Arc<Principal>),
+    Known(Borrowed),
 }
 
 impl Identified<'_> {
-    pub(crate) fn into_shared(self) -> Arc<Principal> {
+    #[inline]
+    fn shared(&self) -> &Arc<Principal> {
         match self {
-            Self::Fixed(principal) => Arc::clone(principal),
-            Self::Known(principal) => principal,
+            Self::Fixed(principal) => principal,
+            Self::Known(borrowed) => &borrowed.known().principal,
         }
+    }
+
+    pub(crate) fn into_shared(self) -> Arc<Principal> {
+        Arc::clone(self.shared())
+    }
+
+    /// Returns the tenant of the principal and its meter. `create` runs once for a caller and a revision of the policy.
+    #[inline]
+    pub(crate) fn metered(&self, create: impl FnOnce(&[u8]) -> Meter) -> Option<(&[u8], &Meter)> {
+        let Self::Known(borrowed) = self else { return None };
+        let known = borrowed.known();
+        let tenant = known.principal.tenant()?;
+        Some((tenant, known.meter.get_or_init(|| create(tenant))))
     }
 }
 
 impl Deref for Identified<'_> {
     type Target = Principal;
 
+    #[inline]
     fn deref(&self) -> &Principal {
-        match self {
-            Self::Fixed(principal) => principal,
-            Self::Known(principal) => principal,
-        }
+        self.shared()
     }
 }
 
@@ -240,7 +166,7 @@ pub(crate) struct Authorizer {
     /// The replicated clock at the start of this node.
     recovered: Timestamp,
     clock: Arc<dyn Clock>,
-    kept: RwLock<Kept>,
+    kept: Kept,
     uses: Arc<Uses>,
 }
 
@@ -259,7 +185,7 @@ impl Authorizer {
             required: AtomicU64::new(0),
             recovered: views.peek(|latest| latest.view.now()),
             views,
-            kept: RwLock::default(),
+            kept: Kept::new(),
             uses: Arc::new(Uses::new(Arc::clone(&clock))),
             clock,
         }
@@ -349,37 +275,44 @@ impl Authorizer {
     }
 
     /// Returns the principal of a caller with credentials.
-    fn recognize(&self, shown: Shown<'_>, view: &ReadView) -> Result<Arc<Principal>, Error> {
-        let (principal, is_news) = match self.kept(shown, view) {
-            Some(kept) => kept,
+    fn recognize(&self, shown: Shown<'_>, view: &ReadView) -> Result<Borrowed, Error> {
+        let borrowed = match self.kept.get(shown, view.policy_revision()) {
+            Some(borrowed) => borrowed,
             None => self.look_up(shown, view)?,
         };
-        match principal.expires_at() {
-            Some(end) if self.present(view) >= end => self.extended(shown, view),
-            Some(_) | None => {
-                if is_news {
-                    self.uses.note(&principal);
-                }
-                Ok(principal)
-            }
+        let known = borrowed.known();
+        if self.has_expired(&known.principal, view) {
+            return self.extended(shown, view);
         }
+        if self.uses.is_first(&known.noted) {
+            self.uses.note(&known.principal);
+        }
+        Ok(borrowed)
+    }
+
+    fn has_expired(&self, principal: &Principal, view: &ReadView) -> bool {
+        principal
+            .expires_at()
+            .is_some_and(|end| self.present(view) >= end)
     }
 
     /// Returns the principal of a caller whose cached principal has expired. A login can have been extended since,
     /// because that does not change the revision of the policy.
     #[cold]
-    fn extended(&self, shown: Shown<'_>, view: &ReadView) -> Result<Arc<Principal>, Error> {
+    fn extended(&self, shown: Shown<'_>, view: &ReadView) -> Result<Borrowed, Error> {
         let Shown::Login(_) = shown else {
             return Err(unauthorized());
         };
-        let (principal, _) = self.look_up(shown, view)?;
-        let is_valid = principal.expires_at().is_none_or(|end| self.present(view) < end);
-        is_valid.then_some(principal).ok_or_else(unauthorized)
+        let borrowed = self.look_up(shown, view)?;
+        if self.has_expired(&borrowed.known().principal, view) {
+            return Err(unauthorized());
+        }
+        Ok(borrowed)
     }
 
     /// Removes a login from the cache.
     pub(crate) fn forget_login(&self, login: &ShownLogin) {
-        self.kept.write().by_hash.remove(login.hash().as_bytes());
+        self.kept.forget(Shown::Login(login));
     }
 
     /// Authorizes a request by the policy of a view. Returns the principal.
@@ -414,17 +347,8 @@ impl Authorizer {
         known.is_ok_and(|principal| authorize(&principal, request).is_ok())
     }
 
-    /// Returns the cached principal, and whether this is its first use today.
-    fn kept(&self, shown: Shown<'_>, view: &ReadView) -> Option<(Arc<Principal>, bool)> {
-        let kept = self.kept.read();
-        if kept.policy_revision != view.policy_revision() {
-            return None;
-        }
-        let known = kept.get(shown)?;
-        Some((Arc::clone(&known.principal), self.uses.is_first(&known.noted)))
-    }
-
-    fn look_up(&self, shown: Shown<'_>, view: &ReadView) -> Result<(Arc<Principal>, bool), Error> {
+    #[cold]
+    fn look_up(&self, shown: Shown<'_>, view: &ReadView) -> Result<Borrowed, Error> {
         let policy = Policy::of(view);
         let known = match shown {
             Shown::Secret(hash) => policy.recognize(hash, view.now()),
@@ -436,18 +360,7 @@ impl Authorizer {
         if self.shares_leases {
             principal = principal.sharing_leases();
         }
-        let mut kept = self.kept.write();
-        if kept.policy_revision < view.policy_revision() {
-            kept.policy_revision = view.policy_revision();
-            kept.clear();
-        }
-        // An old view is read only now and then, and does not use the cache.
-        if kept.policy_revision != view.policy_revision() {
-            return Ok((Arc::new(principal), true));
-        }
-        let noted = Uses::never();
-        self.uses.is_first(&noted);
-        Ok((kept.keep(shown, principal, noted), true))
+        Ok(self.kept.keep(shown, principal, view.policy_revision()))
     }
 }
 

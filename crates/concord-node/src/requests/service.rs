@@ -32,7 +32,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_auth::{AdminAction, Policy, Principal, Read, TokenHash};
+use concord_auth::{AdminAction, Policy, Principal, Read, TokenHash, authorize};
 use concord_core::command::Command;
 use concord_core::ids::{NodeId, Revision};
 use concord_core::record::PinnedRecord;
@@ -236,7 +236,7 @@ impl Service {
 
     /// Returns the revision that this node has applied. Every answer contains it.
     pub fn revision(&self) -> Revision {
-        self.views.load().view.revision()
+        self.views.peek(|latest| latest.view.revision())
     }
 
     /// Returns the revision of the last write of a client. In later ones, keys have only expired.
@@ -363,13 +363,14 @@ impl Service {
     }
 
     /// Returns the principal of a caller, before any part of the request is processed.
-    async fn identify(&self, caller: &Caller, timeout: Duration) -> Result<Arc<Principal>, Error> {
-        let latest = self.views.load();
-        let refused = match self.authorizer.principal(caller, &latest.view) {
+    async fn identify(&self, caller: &Caller, timeout: Duration) -> Result<Identified<'_>, Error> {
+        let refused = match self
+            .views
+            .peek(|latest| self.authorizer.identify(caller, &latest.view))
+        {
             Ok(principal) => return Ok(principal),
             Err(refused) => refused,
         };
-        drop(latest);
         let known = if caller.may_become_known() {
             let deadline = Instant::now() + timeout;
             let is_pending =
@@ -377,7 +378,7 @@ impl Service {
             match self.node.read(FRESH, deadline).await {
                 // Boxed, because its future would enlarge every request.
                 Ok(_) if is_pending => Box::pin(self.identify_root(caller, deadline)).await,
-                Ok(snapshot) => self.authorizer.principal(caller, &snapshot.view),
+                Ok(snapshot) => self.authorizer.identify(caller, &snapshot.view),
                 Err(_) if matches!(caller, Caller::Anonymous) => Err(refused),
                 Err(unread) => Err(self.undecided(self.error_for(caller, unread.into()))),
             }
@@ -388,7 +389,7 @@ impl Service {
     }
 
     /// Returns the principal of a caller with the first token, after this node has decided whether to create it.
-    async fn identify_root(&self, caller: &Caller, deadline: Instant) -> Result<Arc<Principal>, Error> {
+    async fn identify_root(&self, caller: &Caller, deadline: Instant) -> Result<Identified<'_>, Error> {
         let mut pending = self.pending_root.clone();
         let decided = tokio::time::timeout_at(deadline, pending.wait_for(Option::is_none));
         if decided.await.is_err() {
@@ -399,7 +400,7 @@ impl Service {
         }
         let read = self.node.read(FRESH, deadline).await;
         let snapshot = read.map_err(|unread| self.undecided(self.error_for(caller, unread.into())))?;
-        self.authorizer.principal(caller, &snapshot.view)
+        self.authorizer.identify(caller, &snapshot.view)
     }
 
     /// Returns the error for credentials that this node does not know while it cannot ask the leader. They may be valid.
@@ -422,11 +423,13 @@ impl Service {
     /// `unauthorized`.
     #[doc(hidden)]
     pub fn staleness(&self, caller: &Caller) -> Result<Duration, Error> {
-        let latest = self.views.load();
-        self.authorizer.authorize(caller, Read::Whoami, &latest.view)?;
+        let proposed = self.views.peek(|latest| {
+            let principal = self.authorizer.identify(caller, &latest.view)?;
+            authorize(&principal, Read::Whoami)?;
+            Ok::<_, Error>(latest.view.now())
+        })?;
         // A node that has not reached a leader since its start knows only when its last entry was proposed.
-        let since_last_entry =
-            || Duration::from_millis(self.authorizer.wall_clock().since(latest.view.now()).get());
+        let since_last_entry = || Duration::from_millis(self.authorizer.wall_clock().since(proposed).get());
         Ok(self.node.staleness().unwrap_or_else(since_last_entry))
     }
 
@@ -576,7 +579,9 @@ impl Service {
     fn identified(&self, caller: &Caller) -> Option<Identified<'_>> {
         match self.authorizer.fixed_principal(caller) {
             Some(principal) => Some(Identified::Fixed(principal)),
-            None => self.who(caller).map(Identified::Known),
+            None => self
+                .views
+                .peek(|latest| self.authorizer.identify(caller, &latest.view).ok()),
         }
     }
 

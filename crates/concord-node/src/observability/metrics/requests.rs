@@ -1,7 +1,6 @@
 //! Answered requests: their number by kind, their duration and their results.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use concord_core::CommandKind;
@@ -11,9 +10,7 @@ use concord_raft::stats::{Counter, Histogram};
 use parking_lot::Mutex;
 
 use crate::error::ErrorKind;
-
-/// The number of counter sets. Threads that count at the same time usually use different ones.
-const SHARDS: usize = 4;
+use crate::sharded::Sharded;
 
 /// The kind of a request, as a label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,9 +47,8 @@ const fn level_of(consistency: ReadConsistency) -> usize {
     }
 }
 
-/// The counters of some threads, aligned to separate cache lines.
+/// The counters of one thread.
 #[derive(Debug, Default)]
-#[repr(align(128))]
 struct Shard {
     writes: [[Histogram; RESULTS.len()]; CommandKind::ALL.len()],
     reads: [Counter; LEVELS.len()],
@@ -62,7 +58,7 @@ struct Shard {
 /// The request metrics of one node.
 #[derive(Debug)]
 pub struct Requests {
-    shards: Box<[Shard]>,
+    shards: Sharded<Shard>,
     /// Behind a lock, because errors are not on the fast path.
     errors: Mutex<BTreeMap<(&'static str, &'static str), u64>>,
 }
@@ -70,16 +66,14 @@ pub struct Requests {
 impl Requests {
     pub(crate) fn new() -> Self {
         Self {
-            shards: (0..SHARDS).map(|_| Shard::default()).collect(),
+            shards: Sharded::default(),
             errors: Mutex::default(),
         }
     }
 
     /// Counts an answered write.
     pub(crate) fn wrote(&self, operation: Operation, took: Duration, error: Option<ErrorKind>) {
-        let by_result = self
-            .shard()
-            .and_then(|shard| shard.writes.get(operation.0 as usize));
+        let by_result = self.shard().writes.get(operation.0 as usize);
         if let Some(times) = by_result.and_then(|all| all.get(result_of(error))) {
             times.record_time(took);
         }
@@ -88,16 +82,14 @@ impl Requests {
 
     /// Counts a read that was answered without waiting.
     pub(crate) fn read(&self, consistency: ReadConsistency) {
-        let counters = self.shard().map(|shard| &shard.reads);
-        if let Some(counter) = counters.and_then(|all| all.get(level_of(consistency))) {
+        if let Some(counter) = self.shard().reads.get(level_of(consistency)) {
             counter.add(1);
         }
     }
 
     /// Counts a read that had to wait for its view.
     pub(crate) fn waited(&self, consistency: ReadConsistency, took: Duration, error: Option<ErrorKind>) {
-        let waits = self.shard().map(|shard| &shard.read_waits);
-        if let Some(times) = waits.and_then(|all| all.get(level_of(consistency))) {
+        if let Some(times) = self.shard().read_waits.get(level_of(consistency)) {
             times.record_time(took);
         }
         self.read(consistency);
@@ -110,24 +102,10 @@ impl Requests {
         }
     }
 
-    fn shard(&self) -> Option<&Shard> {
-        self.shards.get(place() % SHARDS)
+    fn shard(&self) -> &Shard {
+        self.shards.own_or(Shard::default)
     }
-}
 
-/// Returns a number for this thread. Callers use it modulo the number of counter sets.
-pub fn place() -> usize {
-    thread_local! {
-        static PLACE: usize = {
-            let mut hasher = DefaultHasher::new();
-            std::thread::current().id().hash(&mut hasher);
-            usize::try_from(hasher.finish() & 0xFFFF).unwrap_or_default()
-        };
-    }
-    PLACE.with(|place| *place)
-}
-
-impl Requests {
     /// Calls `visit` for each kind of write and result with at least one request.
     pub fn each_write(&self, mut visit: impl FnMut(&'static str, &'static str, HistogramCounts)) {
         for (operation, kind) in CommandKind::ALL.iter().enumerate() {
@@ -143,7 +121,7 @@ impl Requests {
     /// Calls `visit` for each consistency level, with the number of its reads and the durations of those that waited.
     pub(crate) fn each_level(&self, mut visit: impl FnMut(&'static str, u64, HistogramCounts)) {
         for (level, name) in LEVELS.iter().enumerate() {
-            let reads = self.shards.iter().filter_map(|shard| shard.reads.get(level));
+            let reads = self.shards.all().filter_map(|shard| shard.reads.get(level));
             let count = reads.map(Counter::get).sum();
             visit(name, count, self.sum(|shard| shard.read_waits.get(level)));
         }
@@ -156,7 +134,7 @@ impl Requests {
 
     fn sum<'a>(&'a self, of: impl Fn(&'a Shard) -> Option<&'a Histogram>) -> HistogramCounts {
         let mut sum = HistogramCounts::default();
-        for counts in self.shards.iter().filter_map(of) {
+        for counts in self.shards.all().filter_map(of) {
             sum.add(&counts.counts());
         }
         sum

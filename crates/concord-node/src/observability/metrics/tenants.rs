@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use concord_core::view::ReadView;
+use concord_raft::stats::Counter;
 use parking_lot::Mutex;
 
 use crate::error::ErrorKind;
 use crate::limits::TENANTS_MEASURED;
+use crate::sharded::Sharded;
 
 /// The possible results of a tenant's request.
 const RESULTS: [&str; 4] = ["ok", "quota_exceeded", "rate_limited", "error"];
@@ -24,41 +26,50 @@ fn result_of(error: Option<ErrorKind>) -> usize {
     }
 }
 
-/// The number of requests by result.
-pub(crate) type Counts = [u64; RESULTS.len()];
-
 /// The label for all tenants without a series of their own. No tenant can have this id.
 pub const OTHERS: &str = "_other";
 
-#[derive(Debug, Default)]
-struct Counted {
-    /// The counts of the first tenants. They keep their series, because a counter that moved to another series would
-    /// seem to restart.
-    named: BTreeMap<Box<[u8]>, Counts>,
-    others: Counts,
+/// The number of the counters of a tenant.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Series(usize);
+
+impl Series {
+    const OTHERS: Self = Self(TENANTS_MEASURED);
 }
+
+/// The counts of one thread, by series and result.
+type Counts = [[Counter; RESULTS.len()]; TENANTS_MEASURED + 1];
 
 /// The requests of tenants to one node.
 #[derive(Debug, Default)]
 pub struct TenantRequests {
-    counted: Mutex<Counted>,
+    /// The first tenants. They keep their series, because a counter that moved to another series would seem to restart.
+    named: Mutex<BTreeMap<Box<[u8]>, Series>>,
+    counts: Sharded<Counts>,
     /// The last measured usage of the tenants.
     stored: Mutex<Option<stored::Found>>,
 }
 
 impl TenantRequests {
+    /// Returns the series of a tenant, which never changes.
+    pub(crate) fn series_of(&self, tenant: &[u8]) -> Series {
+        let mut named = self.named.lock();
+        if let Some(series) = named.get(tenant) {
+            return *series;
+        }
+        if named.len() == TENANTS_MEASURED {
+            return Series::OTHERS;
+        }
+        let series = Series(named.len());
+        named.insert(tenant.into(), series);
+        series
+    }
+
     /// Counts an answered request of a tenant.
-    pub(crate) fn answered(&self, tenant: &[u8], error: Option<ErrorKind>) {
-        let mut counted = self.counted.lock();
-        let counted = &mut *counted;
-        let has_room = counted.named.len() < TENANTS_MEASURED;
-        let counts = match counted.named.get_mut(tenant) {
-            Some(counts) => counts,
-            None if has_room => counted.named.entry(tenant.into()).or_default(),
-            None => &mut counted.others,
-        };
-        if let Some(count) = counts.get_mut(result_of(error)) {
-            *count = count.saturating_add(1);
+    pub(crate) fn answered(&self, series: Series, error: Option<ErrorKind>) {
+        let counts = self.counts.own_or(|| std::array::from_fn(|_| Default::default()));
+        if let Some(count) = counts.get(series.0).and_then(|all| all.get(result_of(error))) {
+            count.add(1);
         }
     }
 
@@ -73,13 +84,20 @@ impl TenantRequests {
 
     /// Calls `visit` for each tenant and result with at least one request.
     pub(crate) fn each(&self, mut visit: impl FnMut(&str, &'static str, u64)) {
-        let counted = self.counted.lock();
-        let named = counted.named.iter();
-        let named = named.map(|(tenant, counts)| (String::from_utf8_lossy(tenant).into_owned(), counts));
-        for (tenant, counts) in named.chain([(OTHERS.to_owned(), &counted.others)]) {
-            let results = RESULTS.iter().zip(counts).filter(|(_, count)| **count > 0);
-            for (result, count) in results {
-                visit(&tenant, result, *count);
+        let named = self.named.lock().clone();
+        let named = named
+            .iter()
+            .map(|(tenant, series)| (String::from_utf8_lossy(tenant), *series));
+        for (tenant, series) in named.chain([(OTHERS.into(), Series::OTHERS)]) {
+            for (result, name) in RESULTS.into_iter().enumerate() {
+                let counters = self
+                    .counts
+                    .all()
+                    .filter_map(|counts| counts.get(series.0)?.get(result));
+                let count: u64 = counters.map(Counter::get).sum();
+                if count > 0 {
+                    visit(&tenant, name, count);
+                }
             }
         }
     }
@@ -144,7 +162,7 @@ mod tests {
         for round in 0..2 {
             for tenant in 0..TENANTS_MEASURED + 7 {
                 let error = (round == 1).then_some(ErrorKind::RateLimited);
-                requests.answered(format!("t{tenant}").as_bytes(), error);
+                requests.answered(requests.series_of(format!("t{tenant}").as_bytes()), error);
             }
         }
         let mut series = Vec::new();

@@ -1,12 +1,12 @@
 //! Admits reads: authorizes a read by the policy of its view, and counts it against the rate of its tenant.
 //!
-//! A read that needs no wait is also reported here. It reads no clock and allocates nothing, unless the first deadline
-//! of the store is distant. Not here: waiting for a view.
+//! A read that needs no wait is also reported here. That of one key changes no memory that other threads use (ADR 156).
+//! Not here: waiting for a view.
 
 use std::time::Duration;
 
-use concord_auth::{Principal, Read, authorize};
-use concord_core::ids::Millis;
+use concord_auth::{Read, authorize};
+use concord_core::ids::{Millis, Revision, Timestamp};
 use concord_core::view::ReadView;
 use concord_raft::{Published, ReadConsistency};
 
@@ -29,21 +29,25 @@ impl Service {
     }
 
     /// Does the same as [`Service::view_if_ready`] for a read of one key, but lends the view to `answer`, which must be
-    /// short and read only that key. This changes no reference count that all threads would contend for.
+    /// short and read only that key, at `revision`. `answer` also gets the time, which replaces that of the view.
     #[inline]
     pub fn get_if_ready<T>(
         &self,
         caller: &Caller,
         key: &[u8],
+        revision: Option<Revision>,
         plan: &ReadPlan,
-        answer: impl FnOnce(&ReadView) -> Result<T, Error>,
+        answer: impl FnOnce(&ReadView, Timestamp) -> Result<T, Error>,
     ) -> Option<Result<T, Error>> {
         self.node.peek_now(plan, |view| {
-            let admitted = self.admit_now(caller, &Read::Get(key), plan.consistency, view)?;
-            Some(
-                admitted
-                    .and_then(|principal| answer(self.adjusted(view, &principal).as_ref().unwrap_or(view))),
-            )
+            let past_begins = match self.admit_now(caller, &Read::Get(key), plan.consistency, view)? {
+                // The present does not depend on the history, and a view without some of it is a copy of the state.
+                Ok(_) if revision.is_none() => Revision::new(0),
+                Ok(principal) => principal.past_begins(),
+                Err(refused) => return Some(Err(refused)),
+            };
+            let adjusted = self.adjusted(view, past_begins);
+            Some(answer(adjusted.as_ref().unwrap_or(view), self.time_of(view)))
         })
     }
 
@@ -90,29 +94,33 @@ impl Service {
     ) -> Result<Identified<'_>, Error> {
         let principal = self.authorizer.identify(caller, view)?;
         authorize(&principal, request)?;
-        let admitted = self.rates.admit(&principal, view);
-        self.count_tenant(&principal, admitted.as_ref().err());
-        admitted.map(|()| principal)
+        self.admit_tenant(&principal, view)?;
+        Ok(principal)
     }
 
-    /// Returns the view as a principal reads it, if that differs: without the history that the principal may not read,
-    /// with the time that has passed since the last entry, and under a revision that is on disk.
+    /// Returns the view as a principal reads it, if that differs: without the history before `past_begins`, and under a
+    /// revision that is on disk.
     #[inline]
-    fn adjusted(&self, view: &ReadView, principal: &Principal) -> Option<ReadView> {
-        let begins = principal.past_begins();
-        let shortened = (begins > view.compact_revision()).then(|| view.since(begins));
-        let shortened = match self.stored_revision.get() {
+    fn adjusted(&self, view: &ReadView, past_begins: Revision) -> Option<ReadView> {
+        let shortened = (past_begins > view.compact_revision()).then(|| view.since(past_begins));
+        match self.stored_revision.get() {
             Some(stored) => Some(shortened.as_ref().unwrap_or(view).numbered(*stored)),
             None => shortened,
-        };
-        let age = || Millis::new(u64::try_from(self.views.clock_age().as_millis()).unwrap_or(u64::MAX));
-        shortened.as_ref().unwrap_or(view).advanced(age).or(shortened)
+        }
+    }
+
+    /// Returns the clock of a view, with the time that has passed since the last entry.
+    #[inline]
+    fn time_of(&self, view: &ReadView) -> Timestamp {
+        view.now_after(|| Millis::new(u64::try_from(self.views.clock_age().as_millis()).unwrap_or(u64::MAX)))
     }
 
     fn seen_by(&self, principal: Identified<'_>, mut snapshot: Snapshot) -> AuthorizedView {
-        if let Some(view) = self.adjusted(&snapshot.view, &principal) {
+        let now = self.time_of(&snapshot.view);
+        let adjusted = self.adjusted(&snapshot.view, principal.past_begins());
+        if adjusted.is_some() || now != snapshot.view.now() {
             snapshot = Snapshot::new(Published {
-                view,
+                view: adjusted.unwrap_or_else(|| snapshot.view.clone()).at(now),
                 applied: snapshot.applied,
             });
         }

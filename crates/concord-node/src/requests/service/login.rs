@@ -74,12 +74,18 @@ impl Service {
     /// Returns the write that extends the login of a caller to `ttl` from now, once less than half of that is left.
     pub fn due_extension(&self, caller: &Caller, ttl: Duration) -> Option<Extension> {
         let Caller::Login(shown) = caller else { return None };
-        let view = &self.views.load().view;
-        let now = self.authorizer.present(view);
-        let end = self.authorizer.principal(caller, view).ok()?.expires_at()?;
+        let (now, end) = self.views.peek(|latest| {
+            let end = self
+                .authorizer
+                .identify(caller, &latest.view)
+                .ok()?
+                .expires_at()?;
+            Some((self.authorizer.present(&latest.view), end))
+        })?;
         if end >= later(now, ttl / 2) {
             return None;
         }
+        let view = &self.views.load().view;
         let ttl = Millis::new(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let Some(edit) = Policy::of(view).extend_login(shown, now, ttl) else {
             // It was extended since this node has cached it.
@@ -205,10 +211,9 @@ impl Service {
             .ok_or_else(unauthorized)?;
         // Only now: a stranger must not use up the rate of a tenant.
         let view = &self.views.load().view;
-        let principal = self.authorizer.principal(&Caller::User(login), view)?;
-        let admitted = self.rates.admit(&principal, view);
-        self.count_tenant(&principal, admitted.as_ref().err());
-        admitted.map(|()| Some(login))
+        let principal = self.authorizer.identify(&Caller::User(login), view)?;
+        self.admit_tenant(&principal, view)?;
+        Ok(Some(login))
     }
 
     fn is_user(&self, name: &str) -> bool {

@@ -42,8 +42,8 @@ impl Service {
         };
         let refusal = self.foreseen(tenant, request, &fresh.view);
         let is_counted = matches!(refusal, None | Some(Rejection::RateLimited { .. }));
-        if !is_counted {
-            self.rates.admit(principal, &fresh.view)?;
+        if !is_counted && let Some(limit) = self.rates.limit_of(tenant, &fresh.view) {
+            limit.admit(tenant)?;
         }
         Ok(refusal)
     }

@@ -7,16 +7,36 @@ use concord_core::view::ReadView;
 use super::{Service, is_refusal};
 use crate::error::Error;
 use crate::observability::metrics::TenantRequests;
-use crate::requests::authorizer::Caller;
-use crate::requests::rates::Allowance;
+use crate::requests::authorizer::{Caller, Identified};
+use crate::requests::rates::{Allowance, Meter};
 
 impl Service {
-    /// Counts an authorized request, if its token belongs to a tenant.
+    /// Counts an authorized read, or rejects it if its tenant is over its rate. `view` has identified the principal.
+    #[inline]
+    pub(super) fn admit_tenant(&self, principal: &Identified<'_>, view: &ReadView) -> Result<(), Error> {
+        let Some((tenant, meter)) = principal.metered(|tenant| self.meter_of(tenant, view)) else {
+            return Ok(());
+        };
+        let admitted = meter.limit.as_ref().map_or(Ok(()), |limit| limit.admit(tenant));
+        self.tenants
+            .answered(meter.series, admitted.as_ref().err().map(Error::kind));
+        admitted
+    }
+
+    fn meter_of(&self, tenant: &[u8], view: &ReadView) -> Meter {
+        Meter {
+            limit: self.rates.limit_of(tenant, view),
+            series: self.tenants.series_of(tenant),
+        }
+    }
+
+    /// Counts an authorized write, if its token belongs to a tenant.
     pub(super) fn count_tenant(&self, principal: &Principal, error: Option<&Error>) {
         if let Some(tenant) = principal.tenant()
             && error.is_none_or(|error| !is_refusal(error))
         {
-            self.tenants.answered(tenant, error.map(Error::kind));
+            self.tenants
+                .answered(self.tenants.series_of(tenant), error.map(Error::kind));
         }
     }
 
@@ -44,9 +64,12 @@ impl Service {
 
     /// Returns how many requests the caller may still send, if its rate is limited. The call itself does not count.
     pub fn allowance(&self, caller: &Caller) -> Option<Allowance> {
-        let view = &self.views.load().view;
-        let principal = self.authorizer.principal(caller, view).ok()?;
-        self.rates.allowance(&principal, view)
+        self.views.peek(|latest| {
+            let view = &latest.view;
+            let principal = self.authorizer.identify(caller, view).ok()?;
+            let (tenant, meter) = principal.metered(|tenant| self.meter_of(tenant, view))?;
+            Some(meter.limit.as_ref()?.allowance(tenant, view))
+        })
     }
 
     /// Returns the metrics of tenants' requests to this node.

@@ -1,9 +1,10 @@
 //! Reads of single keys from a view of the node.
 
 use concord_auth::Read;
-use concord_core::ids::Revision;
+use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::{Key, check_key};
 use concord_core::options::ReadPlan;
+use concord_core::record::{PinnedRecord, RecordRef};
 use concord_core::settings::Settings;
 use concord_core::view::ReadView;
 use concord_node::room;
@@ -24,11 +25,44 @@ impl Local {
         key: K,
         revision: Option<Revision>,
     ) -> Reading<'a, Option<Entry>> {
-        let reading = self.look(plan, key, revision, |entry, _| entry);
+        let reading = self.look(plan, key, revision, move |view, key, _| {
+            entry_of(view, key, revision, ReadView::get_copied)
+        });
         // Checked in place, because each further step would copy the answer.
         match reading.answer() {
             Some(Ok(answer)) if answer.data.iter().all(is_plain_and_small) => reading,
             Some(_) | None => reading.and_then(unpack),
+        }
+    }
+
+    /// Does [`Local::get`], as `Get::unless_taken` describes.
+    #[inline]
+    pub(in crate::concord) fn get_unless_taken<'a, K: AsRef<[u8]> + Send + 'a>(
+        &'a self,
+        plan: ReadPlan,
+        key: K,
+        take: impl FnOnce(RecordRef<'_>) -> bool,
+    ) -> Option<Reading<'a, Option<Entry>>> {
+        let bytes = key.as_ref();
+        if let Err(error) = check_key(bytes) {
+            return Some(Operation::ready(Err(error.into())));
+        }
+        let in_place = |view: &ReadView, now| {
+            let record = view.get(bytes);
+            if record
+                .is_some_and(|record| record.stored().bytes().len() <= ANSWER_SMALL_BYTES && take(record))
+            {
+                return Ok(None);
+            }
+            let entry = record.and_then(|_| view.get_copied(bytes)).map(Entry::pinned);
+            finish(view, now, Ok(entry)).map(Some)
+        };
+        match self
+            .service()
+            .get_if_ready(self.caller(), bytes, None, &plan, in_place)
+        {
+            Some(answered) => answered.transpose().map(unpack),
+            None => Some(self.get(plan, key, None)),
         }
     }
 
@@ -38,7 +72,9 @@ impl Local {
         key: K,
         revision: Option<Revision>,
     ) -> Reading<'a, bool> {
-        self.look(plan, key, revision, |entry, _| entry.is_some())
+        self.look(plan, key, revision, move |view, key, _| {
+            Ok(record_of(view, key, revision)?.is_some())
+        })
     }
 
     pub(in crate::concord) fn ttl<'a, K: AsRef<[u8]> + Send + 'a>(
@@ -47,34 +83,35 @@ impl Local {
         key: K,
         revision: Option<Revision>,
     ) -> Reading<'a, Option<Remaining>> {
-        self.look(plan, key, revision, |entry, view| {
-            entry.map(|entry| Remaining::until(entry.expires_at(), view.now()))
+        self.look(plan, key, revision, move |view, key, now| {
+            let record = record_of(view, key, revision)?;
+            Ok(record.map(|record| Remaining::until(record.expires_at(), now)))
         })
     }
 
-    /// Answers with the result of `found` for the entry, whose value may still be compressed.
+    /// Answers with what `answer` reads from a view for the key. It gets the time that replaces the clock of the view.
     #[inline]
     fn look<'a, K: AsRef<[u8]> + Send + 'a, T: Send + 'a>(
         &'a self,
         plan: ReadPlan,
         key: K,
         revision: Option<Revision>,
-        found: impl Fn(Option<Entry>, &ReadView) -> T + Copy + Send + 'a,
+        answer: impl Fn(&ReadView, &[u8], Timestamp) -> Result<T, Error> + Copy + Send + 'a,
     ) -> Reading<'a, T> {
         if let Err(error) = check_key(key.as_ref()) {
             return Operation::ready(Err(error.into()));
         }
-        let answer = move |key: &[u8], view: &ReadView| Ok(found(entry_of(view, key, revision)?, view));
-        let in_place = |view: &ReadView| finish(view, answer(key.as_ref(), view));
-        let reading = match self
-            .service()
-            .get_if_ready(self.caller(), key.as_ref(), &plan, in_place)
-        {
-            Some(answered) => Operation::ready(answered),
-            None => self.read_later(key, of_key, plan, move |key, seen| {
-                answer(key.as_ref(), seen.view())
-            }),
-        };
+        let in_place = |view: &ReadView, now| finish(view, now, answer(view, key.as_ref(), now));
+        let reading =
+            match self
+                .service()
+                .get_if_ready(self.caller(), key.as_ref(), revision, &plan, in_place)
+            {
+                Some(answered) => Operation::ready(answered),
+                None => self.read_later(key, of_key, plan, move |key, seen| {
+                    answer(seen.view(), key.as_ref(), seen.view().now())
+                }),
+            };
         of_past(reading, revision)
     }
 
@@ -89,7 +126,8 @@ impl Local {
         }
         // A view serves this read: it never enters the log (D-RAFT-9).
         let found = self.read(keys, of_keys, plan, move |keys, seen| {
-            let entry = |key: &Key| entry_of(seen.view(), key.as_bytes(), revision);
+            // Pinned, because so many copies would cost more than their reference counts.
+            let entry = |key: &Key| entry_of(seen.view(), key.as_bytes(), revision, ReadView::get_pinned);
             keys.iter().map(entry).collect::<Result<Vec<_>, _>>()
         });
         of_past(found, revision).and_then(|found| match found {
@@ -121,7 +159,9 @@ impl Local {
             .service()
             .view_if_ready(self.caller(), &request(&subject), &plan)
         {
-            return Operation::ready(seen.and_then(|seen| finish(seen.view(), answer(subject, &seen))));
+            return Operation::ready(
+                seen.and_then(|seen| finish(seen.view(), seen.view().now(), answer(subject, &seen))),
+            );
         }
         self.read_later(subject, request, plan, answer)
     }
@@ -139,7 +179,7 @@ impl Local {
                 .service()
                 .view(self.caller(), subject, request, &plan)
                 .await?;
-            finish(seen.view(), answer(subject, &seen))
+            finish(seen.view(), seen.view().now(), answer(subject, &seen))
         })
     }
 }
@@ -155,9 +195,14 @@ fn of_key<K: AsRef<[u8]>>(key: &K) -> Read<'_> {
 
 /// Returns the entry of a key, now or at a revision. Its value may still be compressed.
 #[inline]
-fn entry_of(view: &ReadView, key: &[u8], revision: Option<Revision>) -> Result<Option<Entry>, Error> {
+fn entry_of(
+    view: &ReadView,
+    key: &[u8],
+    revision: Option<Revision>,
+    current: impl FnOnce(&ReadView, &[u8]) -> Option<PinnedRecord>,
+) -> Result<Option<Entry>, Error> {
     match revision {
-        None => Ok(view.get_pinned(key).map(Entry::pinned)),
+        None => Ok(current(view, key).map(Entry::pinned)),
         Some(revision) => {
             let found = view.get_at(key, revision)?;
             Ok(found.map(|record| Entry::owned(record.to_stored_record())))
@@ -165,11 +210,23 @@ fn entry_of(view: &ReadView, key: &[u8], revision: Option<Revision>) -> Result<O
     }
 }
 
-/// Adds the revision of the view to what was read from it.
+/// Lends the record of a key, now or at a revision.
+fn record_of<'a>(
+    view: &'a ReadView,
+    key: &'a [u8],
+    revision: Option<Revision>,
+) -> Result<Option<RecordRef<'a>>, Error> {
+    match revision {
+        None => Ok(view.get(key)),
+        Some(revision) => Ok(view.get_at(key, revision)?),
+    }
+}
+
+/// Adds the revision of the view and the time to what was read from it.
 #[inline]
-fn finish<T>(view: &ReadView, found: Result<T, Error>) -> Result<Answer<T>, Error> {
+fn finish<T>(view: &ReadView, now: Timestamp, found: Result<T, Error>) -> Result<Answer<T>, Error> {
     match found {
-        Ok(data) => Ok(Answer::new(data, view.revision(), view.now())),
+        Ok(data) => Ok(Answer::new(data, view.revision(), now)),
         Err(refused) => Err(refused.at_revision(view.revision())),
     }
 }
