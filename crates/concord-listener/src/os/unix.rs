@@ -1,6 +1,7 @@
 //! Unix sockets. The permissions of a socket's file follow the umask of the process.
 
-use std::net::IpAddr;
+mod connection;
+
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::PathBuf;
 use std::task::{Context, Poll};
@@ -8,6 +9,7 @@ use std::{fs, io};
 
 use tokio::net::{UnixListener, UnixStream};
 
+use self::connection::Connection;
 use crate::accept::socket::{Socket, Stream, boxed};
 
 /// A socket with its file.
@@ -59,7 +61,8 @@ impl Socket for FileSocket {
 
 impl Socket for UnixListener {
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
-        self.poll_accept(context).map_ok(|(stream, _)| boxed(stream))
+        self.poll_accept(context)
+            .map(|accepted| Connection::new(accepted?.0).map(boxed))
     }
 
     fn close(self: Box<Self>, count: usize) -> Vec<Box<dyn Stream>> {
@@ -69,18 +72,8 @@ impl Socket for UnixListener {
         let accepted = socket.incoming().take(count).map_while(Result::ok);
         let accepted = accepted.filter(|stream| stream.set_nonblocking(true).is_ok());
         accepted
-            .filter_map(|stream| UnixStream::from_std(stream).ok())
+            .filter_map(|stream| UnixStream::from_std(stream).and_then(Connection::new).ok())
             .map(boxed)
             .collect()
-    }
-}
-
-impl Stream for UnixStream {
-    fn prepare(&self) -> Option<IpAddr> {
-        None
-    }
-
-    fn peer(&self) -> Option<(u32, Option<u32>)> {
-        concord_kv::interface::directory::peer(self)
     }
 }
