@@ -55,7 +55,9 @@ struct Opened {
 }
 
 impl<M: Machine> Started<M> {
+    /// Also starts the task that watches the engine.
     fn new(engine: Arc<Engine<M>>, blocking: Blocking, log: LogHandle) -> Self {
+        spawn_alone(watcher::run(Arc::clone(&engine), log.health()));
         let inbox = SnapshotInbox::new(engine.snapshots.clone(), Arc::clone(&engine.history), blocking);
         let inbox = Arc::new(inbox);
         Self { engine, inbox, log }
@@ -70,14 +72,13 @@ pub(crate) async fn start<M: Machine>(
     ports: &Ports,
     stop: &Stop,
 ) -> Result<Started<M>, StartError> {
-    let identity = directory.identity();
     let opened = open(config, directory, ports, stop).await?;
     let publisher = Publisher::new(M::empty().view(), LogIndex::new(0));
     let files = files::<M>(config, directory, &opened.snapshots, stop);
     let (views, checksums) = (publisher.views(), files.checksums.clone());
     let (watching, versions) = (files.watching.clone(), Versions::new(files.known));
     let (deadline, removed_ids) = (Arc::new(Deadline::default()), Arc::new(opened.removed_ids));
-    let (node_id, stats) = (identity.current().node_id, Arc::clone(&files.stats));
+    let (node_id, stats) = (directory.identity().current().node_id, Arc::clone(&files.stats));
     let sole_voter = Arc::new(SoleVoter::new(node_id));
     let backlog = Arc::new(Backlog::new(sizes(config, directory)));
     let machine = StateMachine::<M>::new(
@@ -106,8 +107,8 @@ pub(crate) async fn start<M: Machine>(
     let raft = build(config, node_id, &tasks, (network, log, machine), stop).await?;
     let engine = Arc::new(Engine {
         node_id,
-        lifecycle: Lifecycle::new(identity.current().cluster_id.is_some(), directory.may_rejoin()),
-        identity,
+        lifecycle: lifecycle(directory),
+        identity: directory.identity(),
         host: config.host,
         metrics: raft.metrics(),
         server: raft.server_metrics(),
@@ -138,8 +139,12 @@ pub(crate) async fn start<M: Machine>(
         watching,
         leadership: watch::Sender::new(Leadership::default()),
     });
-    spawn_alone(watcher::run(Arc::clone(&engine), log_handle.health()));
     Ok(Started::new(engine, Blocking::new(config.host), log_handle))
+}
+
+fn lifecycle(directory: &DataDirectory) -> Lifecycle {
+    let has_cluster = directory.identity().current().cluster_id.is_some();
+    Lifecycle::new(has_cluster, directory.may_rejoin())
 }
 
 fn files<M: Machine>(
