@@ -21,7 +21,6 @@ use super::quota_errors::rate_limited;
 use crate::error::Error;
 use crate::limits::READ_BUCKETS_SWEPT;
 use crate::observability::metrics::Series;
-use crate::requests::authorizer::present;
 
 tokio::task_local! {
     /// Present while the reads of a task count as one. Says whether that one has been counted.
@@ -135,12 +134,11 @@ impl ReadLimit {
         Ok(())
     }
 
-    /// Returns the remaining requests of the tenant.
-    pub(crate) fn allowance(&self, tenant: &[u8], view: &ReadView) -> Allowance {
+    /// Returns the remaining requests of a tenant that could make so many writes.
+    pub(crate) fn allowance(&self, writes: Option<u64>) -> Allowance {
         let max = self.max;
         let reads = self.bucket.left(max, Instant::now());
-        let writes = operations_left(view, tenant).unwrap_or(max);
-        let remaining = reads.min(writes);
+        let remaining = reads.min(writes.unwrap_or(max));
         Allowance {
             limit: max,
             remaining,
@@ -150,16 +148,6 @@ impl ReadLimit {
             },
         }
     }
-}
-
-/// Returns how many writes a tenant could make now. The replicated clock refills the bucket. It stands still while
-/// there are no writes, and advances with the next write.
-pub fn operations_left(view: &ReadView, tenant: &[u8]) -> Option<u64> {
-    let status = view.namespace(tenant);
-    let (left, max) = (status.operations_left?, status.quota.max_ops_per_sec?);
-    let idle_ms = present(view).since(view.now()).get();
-    let filled = idle_ms.saturating_mul(max) / 1_000;
-    Some(left.saturating_add(filled).min(max))
 }
 
 #[cfg(test)]

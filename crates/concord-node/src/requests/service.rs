@@ -24,6 +24,7 @@ mod write;
 
 pub(crate) use self::size::budget_of;
 pub use self::size::capacity_of as store_capacity;
+pub use self::tenants::operations_left;
 pub use crate::requests::authorizer::AuthorizedView;
 use concord_core::opaque::Opaque;
 pub use concord_core::options::ReadPlan;

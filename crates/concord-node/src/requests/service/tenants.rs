@@ -7,7 +7,7 @@ use concord_core::view::ReadView;
 use super::{Service, is_refusal};
 use crate::error::Error;
 use crate::observability::metrics::TenantRequests;
-use crate::requests::authorizer::{Caller, Identified};
+use crate::requests::authorizer::{Caller, Identified, present};
 use crate::requests::rates::{Allowance, Meter};
 
 impl Service {
@@ -68,7 +68,7 @@ impl Service {
             let view = &latest.view;
             let principal = self.authorizer.identify(caller, view).ok()?;
             let (tenant, meter) = principal.metered(|tenant| self.meter_of(tenant, view))?;
-            Some(meter.limit.as_ref()?.allowance(tenant, view))
+            Some(meter.limit.as_ref()?.allowance(operations_left(view, tenant)))
         })
     }
 
@@ -76,4 +76,14 @@ impl Service {
     pub(crate) const fn tenant_requests(&self) -> &TenantRequests {
         &self.tenants
     }
+}
+
+/// Returns how many writes a tenant could make now. The replicated clock refills the bucket. It stands still while
+/// there are no writes, and advances with the next write.
+pub fn operations_left(view: &ReadView, tenant: &[u8]) -> Option<u64> {
+    let status = view.namespace(tenant);
+    let (left, max) = (status.operations_left?, status.quota.max_ops_per_sec?);
+    let idle_ms = present(view).since(view.now()).get();
+    let filled = idle_ms.saturating_mul(max) / 1_000;
+    Some(left.saturating_add(filled).min(max))
 }

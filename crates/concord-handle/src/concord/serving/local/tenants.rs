@@ -8,8 +8,8 @@ use concord_core::key::KeyRange;
 use concord_core::namespace::SharedQuota;
 use concord_core::options::ReadPlan;
 use concord_core::view::{KeyFilter, ReadView, ScanOutput, ScanRequest, Usage};
-use concord_node::rates::operations_left;
 use concord_node::service::AuthorizedView;
+use concord_node::service::operations_left;
 use concord_query::service::{LIST_ROOT, STATE_ROOT};
 use tokio::time::Instant;
 
