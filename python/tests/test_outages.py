@@ -262,7 +262,8 @@ def test_a_rate_limiter_fails_quickly_once_an_outage_is_known(relay, kind):
     requests = refuse(relay, "", itertools.repeat((503, b"<html>")))
     assert not works()
     requests.clear()
-    assert not any(works() for _ in range(5)) and len(requests) <= 5
+    # The last attempt of the first call can arrive after its timeout.
+    assert not any(works() for _ in range(5)) and len(requests) <= 5 + 1
     refuse(relay, "", [])
     wait_for(works)
 
