@@ -1,6 +1,7 @@
-"""Measures what the cache of a directory costs, and what joined gets gain. `compare.py` has the rate of hits.
+"""Measures reads that are no hits, what the cache of a directory costs, and what joined gets gain.
 
-The two sides of a row alternate. A ratio is the median of the ratios of the rounds.
+`compare.py` has the rate of hits. The two sides of a row alternate. A ratio is the median of the ratios of the rounds.
+For another release, put its `python/src` into PYTHONPATH, and run its program.
 """
 
 import argparse
@@ -10,13 +11,18 @@ import os
 import statistics
 import tempfile
 import time
+from collections.abc import Callable
 from functools import partial
+from pathlib import Path
+from typing import Any
 
 import concord_kv
-from compare import PATIENCE, compare, concord_server
+import redis
+import redis.asyncio
+from compare import PATIENCE, compare, concord_server, redis_server
 from concord_kv import aio
 
-ROWS = ["first-get", "put-after-get", "asyncio-get"]
+ROWS = ["first-get-cpu", "first-get", "put-after-get", "asyncio-get"]
 VALUE = "v" * 100
 CALLS = 3200
 WRITES = 1000
@@ -36,6 +42,64 @@ def first_gets_per_second(writer: concord_kv.Concord, reader: concord_kv.Concord
     for key in keys:
         assert reader.get(key) == VALUE
     return CALLS / (time.monotonic() - started)
+
+
+def gets_per_processor_second(server: int, fill: Callable[[], list[str]], read: Callable[[list[str]], None]) -> float:
+    """Counts the processor time of this process and of the server. It needs Linux."""
+    keys = fill()
+    # What `clock_getcpuclockid` returns. Python lacks that function.
+    clock = ~server << 3 | 2
+    started = time.process_time() + time.clock_gettime(clock)
+    read(keys)
+    return len(keys) / (time.process_time() + time.clock_gettime(clock) - started)
+
+
+def read_each(get: Callable[[str], Any], value: object, keys: list[str]) -> None:
+    for key in keys:
+        assert get(key) == value
+
+
+def await_each(loop: asyncio.AbstractEventLoop, get: Callable[[str], Any], value: object, keys: list[str]) -> None:
+    async def read() -> None:
+        for key in keys:
+            assert await get(key) == value
+
+    loop.run_until_complete(read())
+
+
+def new_keys_of_redis(client: redis.Redis) -> list[str]:
+    keys = [f"{next(NUMBERS):032}" for _ in range(CALLS)]
+    client.mset(dict.fromkeys(keys, VALUE))
+    return keys
+
+
+def compare_with_redis(directory: str, rounds: int) -> None:
+    """Both use a Unix socket, and read each key once. Above 1, Concord and its client need less processor time."""
+    print(f"first gets for each second of processor time, with {Path(concord_kv.__file__).parent}")
+    path = Path(directory, "first-get-cpu")
+    socket = f"{directory}/redis.sock"
+    with redis_server(directory), concord_kv.open(path, timeout=PATIENCE) as db:
+        db.get("start the program")
+        client = redis.Redis(unix_socket_path=socket)
+        ours = partial(gets_per_processor_second, int((path / "http.pid").read_text()), partial(new_keys, db, CALLS))
+        theirs = partial(gets_per_processor_second, client.info()["process_id"], partial(new_keys_of_redis, client))
+        sides = {
+            "Concord": partial(ours, partial(read_each, db.get, VALUE)),
+            "redis-py": partial(theirs, partial(read_each, client.get, VALUE.encode())),
+        }
+        compare("blocking", rounds, sides)
+
+        loop = asyncio.new_event_loop()
+        async_db = aio.open(path, timeout=PATIENCE)
+        async_client = redis.asyncio.Redis(unix_socket_path=socket)
+        sides = {
+            "Concord": partial(ours, partial(await_each, loop, async_db.get, VALUE)),
+            "redis.asyncio": partial(theirs, partial(await_each, loop, async_client.get, VALUE.encode())),
+        }
+        compare("asyncio", rounds, sides)
+        loop.run_until_complete(async_client.aclose())
+        loop.run_until_complete(async_db.close())
+        loop.close()
 
 
 def puts_per_second(writer: concord_kv.Concord, reader: concord_kv.Concord) -> float:
@@ -94,6 +158,8 @@ def main() -> None:
             if row == "asyncio-get":
                 with concord_server(directory) as url:
                     asyncio.run(compare_tasks(url, options.rounds))
+            elif row == "first-get-cpu":
+                compare_with_redis(directory, options.rounds)
             else:
                 compare_with_no_cache(row, directory, options.rounds)
 
