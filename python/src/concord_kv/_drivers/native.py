@@ -4,10 +4,11 @@ import _thread
 import sys
 from _queue import Empty, SimpleQueue
 from contextlib import suppress
+from types import SimpleNamespace
 from typing import Any
 
 from . import Flag, Operation
-from .threads import Threads, finish, poll_once
+from .threads import Threads, finish
 
 
 class _NativeFlag:
@@ -34,6 +35,9 @@ class _NativeFlag:
 class _NativeThreads(Threads):
     """Its threads wait outside gevent. An interpreter that ends can crash if another thread has switched greenlets."""
 
+    def __init__(self) -> None:
+        self._select = SimpleNamespace(poll=_original("select", "poll"))
+
     def flag(self) -> Flag:
         return _NativeFlag()
 
@@ -42,9 +46,6 @@ class _NativeThreads(Threads):
 
     async def sleep(self, seconds: float) -> None:
         _original("time", "sleep")(seconds)
-
-    async def is_ready(self, descriptor: int, event: int, timeout: float) -> bool:
-        return poll_once(_original("select", "poll")(), descriptor, event, timeout)
 
 
 def _original(module: str, name: str) -> Any:

@@ -12,7 +12,8 @@ from typing import Any, Generic
 
 from . import Flag, Operation, T, TimedOut, refuse_generator
 
-_POLL_MS_MAX = 2**31 - 1
+# `poll` takes milliseconds in 31 bits.
+_POLL_SECONDS_MAX = 2**31 // 1000
 # After a sleep of 0, gevent can continue without a look at its timers and sockets.
 _SHORTEST_SLEEP_SECONDS = 1e-9
 
@@ -25,12 +26,6 @@ def finish(operation: Operation[T]) -> T:
         result: T = end.value
         return result
     raise AssertionError("the blocking driver never suspends")
-
-
-def poll_once(poll: select.poll, descriptor: int, event: int, timeout: float) -> bool:
-    """Returns whether the event happens in time. `poll` must be new."""
-    poll.register(descriptor, event)
-    return bool(poll.poll(min(timeout * 1000, _POLL_MS_MAX)))
 
 
 def _is_eventlet() -> bool:
@@ -72,6 +67,9 @@ class _Channel(Generic[T]):
 
 
 class Threads:
+    # What has the function `poll`.
+    _select: object = select
+
     def flag(self) -> Flag:
         return _Flag()
 
@@ -90,10 +88,14 @@ class Threads:
             time.sleep(_SHORTEST_SLEEP_SECONDS)
 
     async def is_ready(self, descriptor: int, event: int, timeout: float) -> bool:
-        if _is_eventlet():
+        new_poll = getattr(self._select, "poll", None)
+        # eventlet removes it.
+        if new_poll is None:
             reading, writing = ([descriptor], []) if event == select.POLLIN else ([], [descriptor])
             return any(select.select(reading, writing, [], timeout))
-        return poll_once(select.poll(), descriptor, event, timeout)
+        poll = new_poll()
+        poll.register(descriptor, event)
+        return bool(poll.poll(timeout * 1000 if timeout < _POLL_SECONDS_MAX else _POLL_SECONDS_MAX * 1000))
 
     async def offload(self, function: Callable[[], T], timeout: float) -> T:
         outcomes = _queue()

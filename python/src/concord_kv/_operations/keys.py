@@ -26,12 +26,14 @@ _is_plain = re.compile(r"[A-Za-z0-9_.:-]+").fullmatch
 
 
 def path_of(key: str) -> str:
-    if not text(key, "a key"):
-        raise Error("invalid_key", "a key must not be empty")
     # /kv/bulk is another route.
     if key == "bulk":
         return "/kv/%62ulk"
-    return "/kv/" + (key if _is_plain(key) else quote(key, safe=":"))
+    if isinstance(key, str) and _is_plain(key):
+        return "/kv/" + key
+    if not text(key, "a key"):
+        raise Error("invalid_key", "a key must not be empty")
+    return "/kv/" + quote(key, safe=":")
 
 
 def _conditions(mod_revision: int | None, absent: bool = False, present: bool = False) -> str:

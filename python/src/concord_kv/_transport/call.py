@@ -1,6 +1,7 @@
 """One request with its retries. All attempts of a write have one id. The error says whether one may have arrived.
 
-docs/reference/client-rules.md has the rules.
+docs/reference/client-rules.md has the rules. An attempt that succeeds calls few functions, because each takes about a
+hundredth of the time of a `get`. A test counts them.
 """
 
 import os
@@ -12,6 +13,7 @@ from .._errors import Error, OutcomeUnknown, Unavailable, is_forgotten, is_outda
 from .._times import steady_clock
 from .._values import Fields
 from .connection import Connection, Endpoint, Timeouts
+from .credentials import TokenFile
 from .messages import Request, Response
 from .pool import REQUESTS_MAX, Pool
 from .scope import Scope
@@ -43,55 +45,63 @@ class Call:
 
     async def run(self) -> Fields:
         """Returns the data of the answer. After an error, another run continues with the same write id."""
-        self._begin()
-        request, permits = self._request, self._pool.requests
-        if request.wait or request.is_urgent:
-            return await self._repeat()
+        request, pool = self._request, self._pool
+        began = self._started = steady_clock()
+        self._deadline = began + self._timeout + request.wait
+        # The last failure at each endpoint.
+        self._causes: dict[Endpoint, Exception] = {}
+        self._failures = self._read_timeouts = 0
+        self._is_probe = request.is_probe or (request.fails_fast and pool.breaker.is_open())
+        if self._is_probe:
+            pool.breaker.check_may_probe()
+        needs_permit = not (request.wait or request.is_urgent)
         try:
-            if await permits.acquire(self, self._timeout, self._deadline):
-                return await self._repeat()
+            if needs_permit and not pool.requests.try_acquire(self, self._deadline):
+                await self._wait_for_permit()
+                began = steady_clock()
+            while True:
+                endpoint = self.endpoint = pool.endpoint
+                try:
+                    connection = self._take_idle(endpoint) or await self._connect(endpoint)
+                    if request.is_write:
+                        connection = await self._choose_write_id(endpoint, connection)
+                    self.response = await self._exchange(endpoint, connection, request)
+                    return self._read_answer()
+                except (OSError, Error) as failure:
+                    if not await self._handle_failure(endpoint, failure, began):
+                        raise
+                began = steady_clock()
         finally:
-            permits.release(self)
-        message = f"{REQUESTS_MAX} other calls of this handle were under way until the timeout"
-        raise self._give_up(Unavailable("timeout", message))
+            if needs_permit:
+                pool.requests.release(self)
 
     def renew_write_id(self) -> None:
         """Gives the next run a new id, unless an attempt may have written. The store refuses an id that is too old."""
         if not self._open_writes:
             self._write_id = self._request.write_id
 
-    def _begin(self) -> None:
-        self._started = steady_clock()
-        self._deadline = self._started + self._timeout + self._request.wait
-        # The last failure at each endpoint.
-        self._causes: dict[Endpoint, Exception] = {}
-        self._failures = 0
-        self._read_timeouts = 0
-        self._is_probe = self._request.is_probe or (self._request.fails_fast and self._pool.breaker.is_open())
-        if self._is_probe:
-            self._pool.breaker.check_may_probe()
+    async def _wait_for_permit(self) -> None:
+        if not await self._pool.requests.acquire(self, self._timeout, self._deadline):
+            message = f"{REQUESTS_MAX} other calls of this handle were under way until the timeout"
+            raise self._give_up(Unavailable("timeout", message))
 
-    async def _repeat(self) -> Fields:
-        while True:
-            endpoint = self.endpoint = self._pool.endpoint
-            began = steady_clock()
-            try:
-                return await self._attempt(endpoint)
-            except (OSError, Error) as failure:
-                if self._finds_new_token(endpoint, failure):
-                    if not self._open_writes:
-                        continue
-                    # The store may not know the write id for the new token, so a retry could apply a second time.
-                    message = "the write may have been applied, and its token was replaced before an answer came"
-                    raise OutcomeUnknown("outcome_unknown", message, {"reason": "forgotten"}) from None
-                if not self._may_pass(failure):
-                    if self._open_writes and isinstance(failure, Error) and failure.code in _BEFORE_THE_STORE:
-                        self._causes[endpoint] = failure
-                        raise self._give_up(failure) from failure
-                    raise
-                cause = self._cause_of(endpoint, failure, self._deadline - began)
-                if not await self._prepare_retry(endpoint, cause):
-                    raise self._give_up(cause) from failure
+    async def _handle_failure(self, endpoint: Endpoint, failure: Exception, began: float) -> bool:
+        """Returns true when the next attempt is due, and false if the failure is the result. Raises other results."""
+        if self._finds_new_token(endpoint, failure):
+            if not self._open_writes:
+                return True
+            # The store may not know the write id for the new token, so a retry could apply a second time.
+            message = "the write may have been applied, and its token was replaced before an answer came"
+            raise OutcomeUnknown("outcome_unknown", message, {"reason": "forgotten"}) from None
+        if not self._may_pass(failure):
+            if self._open_writes and isinstance(failure, Error) and failure.code in _BEFORE_THE_STORE:
+                self._causes[endpoint] = failure
+                raise self._give_up(failure) from failure
+            return False
+        cause = self._cause_of(endpoint, failure, self._deadline - began)
+        if not await self._prepare_retry(endpoint, cause):
+            raise self._give_up(cause) from failure
+        return True
 
     def _cause_of(self, endpoint: Endpoint, failure: Exception, seconds_left: float) -> Exception:
         """A last attempt that had little time says less than the node's answer before it."""
@@ -110,13 +120,11 @@ class Call:
         file.reload()
         return file.token != self._token
 
-    def _headers(self, endpoint: Endpoint) -> str:
-        if endpoint.token_file is None:
-            return endpoint.headers
+    def _token_line(self, endpoint: Endpoint, file: TokenFile) -> str:
         # All attempts of a write need the same token, once one of them may have arrived.
         if not self._open_writes:
-            self._token = endpoint.token_file.token
-        return f"{endpoint.headers}{endpoint.token_header}{self._token}\r\n"
+            self._token = file.token
+        return f"{endpoint.token_header}{self._token}\r\n"
 
     def _may_pass(self, failure: Exception) -> bool:
         if isinstance(failure, Error):
@@ -124,43 +132,48 @@ class Call:
         # The application has raised such a `TimeoutError`, in a handler of SIGALRM.
         return type(failure) is not TimeoutError or failure.errno is not None
 
-    async def _attempt(self, endpoint: Endpoint) -> Fields:
-        connection = await self._connect(endpoint)
-        if self._request.is_write:
-            write_ids = self._pool.write_ids
-            if write_ids.needs_position(endpoint):
-                response = await self._exchange(endpoint, connection, READ_POSITION)
-                write_ids.note_position(endpoint, self._pool.data_of(response))
-                # A proxy may have closed the connection after that answer.
-                connection = await self._connect(endpoint)
-            self._write_id = self._write_id or write_ids.next()
-        self.response = await self._exchange(endpoint, connection, self._request)
-        return self._read_answer()
+    def _take_idle(self, endpoint: Endpoint) -> Connection | None:
+        """Each use of a connection begins here."""
+        if self._is_abandoned():
+            raise self._abandonment()
+        # A broken connection would leave a write with an unknown outcome, and use up the one attempt of a probe.
+        return self._pool.take_idle(endpoint, self._request.is_write or self._is_probe)
 
     async def _connect(self, endpoint: Endpoint) -> Connection:
-        self._check_open()
-        # A broken connection would leave a write with an unknown outcome, and use up the one attempt of a probe.
-        idle = self._pool.take_idle(endpoint, must_work=self._request.is_write or self._is_probe)
-        return idle or await endpoint.connect(self._driver, Timeouts(self._deadline, self._read_timeout(endpoint)))
+        return await endpoint.connect(self._driver, Timeouts(self._deadline, self._read_timeout(endpoint)))
+
+    async def _choose_write_id(self, endpoint: Endpoint, connection: Connection) -> Connection:
+        """Returns the connection for the write."""
+        write_ids = self._pool.write_ids
+        if write_ids.needs_position(endpoint):
+            response = await self._exchange(endpoint, connection, READ_POSITION)
+            write_ids.note_position(endpoint, self._pool.data_of(response))
+            # A proxy may have closed the connection after that answer.
+            connection = self._take_idle(endpoint) or await self._connect(endpoint)
+        self._write_id = self._write_id or write_ids.next()
+        return connection
 
     async def _exchange(self, endpoint: Endpoint, connection: Connection, request: Request) -> Response:
+        scope = self._scope
         try:
-            connection.use_driver(self._driver)
             if request.wait:
                 self._pool.note_poll(endpoint, connection)
-            if self._scope:
-                self._scope.connection = connection
-                self._check_open()
-            headers = self._headers(endpoint)
+            if scope:
+                scope.connection = connection
+                if self._is_abandoned():
+                    raise self._abandonment()
+            headers = endpoint.headers
+            if endpoint.token_file:
+                headers += self._token_line(endpoint, endpoint.token_file)
             if request.is_write:
                 headers += f"x-concord-write-id: {self._write_id}\r\n"
                 self._open_writes += 1
             timeouts = Timeouts(self._deadline, self._read_timeout(endpoint) + request.wait)
             encoded = request.encode(endpoint.base_path, headers)
-            return await connection.exchange(encoded, timeouts, request.answer_bytes_max)
+            return await connection.exchange(self._driver, encoded, timeouts, request.answer_bytes_max)
         finally:
-            if self._scope:
-                self._scope.connection = None
+            if scope:
+                scope.connection = None
             self._pool.give_back(endpoint, connection)
 
     def _read_answer(self) -> Fields:
@@ -185,10 +198,9 @@ class Call:
         is_closed = self._pool.is_closed and not (self._request.outlasts_close and self._pool.sends_releases)
         return is_closed or self._pool.pid != os.getpid() or bool(self._scope and self._scope.is_over())
 
-    def _check_open(self) -> None:
-        if self._is_abandoned():
-            is_inherited = self._pool.pid != os.getpid() or (self._scope and self._scope.is_inherited())
-            raise Error("closed", "the call belongs to the parent process" if is_inherited else "the handle is closed")
+    def _abandonment(self) -> Error:
+        is_inherited = self._pool.pid != os.getpid() or (self._scope and self._scope.is_inherited())
+        return Error("closed", "the call belongs to the parent process" if is_inherited else "the handle is closed")
 
     async def _prepare_retry(self, endpoint: Endpoint, failure: Exception) -> bool:
         """Changes the endpoint and pauses. Returns whether another attempt can help."""

@@ -7,6 +7,7 @@ import select
 import socket
 import ssl
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Protocol
 
 import httptools
@@ -36,7 +37,7 @@ class Timeouts:
         left = self.deadline - steady_clock()
         if left <= 0:
             raise TimedOut("timed out")
-        return min(left, self.read_timeout)
+        return left if left < self.read_timeout else self.read_timeout
 
 
 class Endpoint(Protocol):
@@ -56,22 +57,19 @@ class Endpoint(Protocol):
 
 
 class _Parts:
-    """Collects a response from its parser. Methods of built-in types are its fastest callbacks."""
+    """Collects a response from its parser. Built-in functions are its fastest callbacks."""
 
     def __init__(self) -> None:
         self.headers: dict[bytes, bytes] = {}
         self.chunks: list[bytes] = []
         self.on_header = self.headers.__setitem__
         self.on_body = self.chunks.append
+        self.on_message_begin = partial(setattr, self, "is_last", True)
         self.response: Response | None = None
-        # Whether the connection is to be closed, or has more than the response.
+        # Whether the connection is to be closed, or another message has begun after the response.
         self.is_last = False
         callbacks: Any = self
         self.parser = httptools.HttpResponseParser(callbacks)
-
-    def on_message_begin(self) -> None:
-        if self.response:
-            self.is_last = True
 
     def on_message_complete(self) -> None:
         status = self.parser.get_status_code()
@@ -103,10 +101,6 @@ class Connection:
             with contextlib.suppress(OSError):
                 os.close(self._socket.detach())
 
-    def use_driver(self, driver: Driver) -> None:
-        """An idle connection can go from a task to a thread, and back."""
-        self._driver = driver
-
     async def connect(self, address: Any, timeouts: Timeouts) -> None:
         code = self._socket.connect_ex(address)
         if code == errno.EINPROGRESS:
@@ -125,31 +119,19 @@ class Connection:
             except ssl.SSLWantWriteError:
                 await self._wait(select.POLLOUT, timeouts)
 
-    async def exchange(self, request: bytes, timeouts: Timeouts, answer_bytes_max: int | None) -> Response:
+    async def exchange(
+        self, driver: Driver, request: bytes, timeouts: Timeouts, answer_bytes_max: int | None
+    ) -> Response:
+        """An idle connection can go from a task to a thread, and back. So each exchange has its own driver."""
+        self._driver = driver
         self.is_reusable = False
-        await self._send(request, timeouts)
-        response = await self._receive(timeouts, answer_bytes_max)
-        self._parts.response = None
-        self.is_reusable = not self._parts.is_last
-        return response
-
-    async def _send(self, request: bytes, timeouts: Timeouts) -> None:
-        rest = memoryview(request)
-        while rest:
-            try:
-                sent = self._socket.send(rest)
-            except (BlockingIOError, ssl.SSLWantWriteError):
-                sent = 0
-            except (BrokenPipeError, ConnectionResetError):
-                # A server can reject a large request, and close the connection, before it has read all of it.
-                return
-            rest = rest[sent:]
-            if rest:
-                await self._wait(select.POLLOUT, timeouts)
-
-    async def _receive(self, timeouts: Timeouts, answer_bytes_max: int | None) -> Response:
+        parts = self._parts
+        rest: bytes | memoryview = request
+        while (sent := self._send(rest)) < len(rest):
+            rest = memoryview(rest)[sent:]
+            await self._wait(select.POLLOUT, timeouts)
         size = 0
-        while self._parts.response is None:
+        while parts.response is None:
             await self._wait(select.POLLIN, timeouts)
             try:
                 received = self._socket.recv(_READ_BYTES)
@@ -163,13 +145,25 @@ class Connection:
             if size > RESPONSE_BYTES_MAX:
                 raise ConnectionError(f"the answer exceeds {RESPONSE_BYTES_MAX} bytes")
             try:
-                self._parts.parser.feed_data(received)
+                parts.parser.feed_data(received)
             except httptools.HttpParserCallbackError as error:
                 # The parser wraps what a signal handler raises in a callback, such as KeyboardInterrupt.
                 raise error.__context__ or error from None
             except (httptools.HttpParserError, httptools.HttpParserUpgrade):
                 raise ConnectionError("the answer is not HTTP/1: check the port, and http or https") from None
-        return self._parts.response
+        response, parts.response = parts.response, None
+        self.is_reusable = not parts.is_last
+        return response
+
+    def _send(self, data: bytes | memoryview) -> int:
+        """Returns how many bytes need not be sent any more."""
+        try:
+            return self._socket.send(data)
+        except (BlockingIOError, ssl.SSLWantWriteError):
+            return 0
+        except (BrokenPipeError, ConnectionResetError):
+            # A server can reject a large request, and close the connection, before it has read all of it.
+            return len(data)
 
     async def _wait(self, event: int, timeouts: Timeouts) -> None:
         if not await self._driver.is_ready(self._socket.fileno(), event, timeouts.next_wait()):

@@ -21,11 +21,18 @@ class Semaphore:
         # Reentrant, because a signal handler may use the store.
         self._lock = threading.RLock()
 
+    def try_acquire(self, holder: object, expires_at: float) -> bool:
+        """Does the same as `acquire`, without a wait."""
+        with self._lock:
+            if self._waiters or len(self._holders) >= self._permits:
+                return False
+            self._holders[holder] = expires_at
+            return True
+
     async def acquire(self, holder: object, timeout: float, expires_at: float) -> bool:
         """Returns whether the holder has a permit. Call `release` after any result, also after an exception."""
         with self._lock:
-            if len(self._holders) < self._permits and not self._waiters:
-                self._holders[holder] = expires_at
+            if self.try_acquire(holder, expires_at):
                 return True
             admitted = self._driver.flag()
             self._waiters[holder] = admitted, expires_at
