@@ -118,14 +118,14 @@ def recipe_reads(store: Store, api: Api) -> list[Case]:
 def admin_reads(store: Store, root: Api) -> list[Case]:
     """These need the root token in both stores."""
     data = store.data
-    search = f"/audit?from={data.audited_from_ms}&upto={data.audited_upto_ms}&key=app/audited"
+    search = f"/audit?from={data.audited_from_ms}&to={data.audited_upto_ms}&key=app/audited"
     tenants = [f"{user}-{name}" for user in (["app", "other"] if data.limited_token else ["app"]) for name in data.ids]
 
     def list_tenants() -> list[str]:
         return [tenant for tenant in listed(root, "/tenants", "tenants", "id") if tenant != "django-cache"]
 
     def verify() -> object:
-        return root("POST", f"/backups/{data.backup}/verify")["name"]
+        return root("POST", f"/backups/{data.backup}/verify")["backup"]["name"]
 
     return [
         case("status", lambda: root("GET", "/status")["role"], "leader"),
@@ -156,7 +156,7 @@ def state_reads(store: Store, api: Api, root: Api) -> list[Case]:
         return partial(listed, api, f"/services?states=true&{query}", "services", "serving")
 
     def count_in_metrics() -> bool:
-        series = f'concord_service_instances{{service="fleet-mixed",state="drained"}} {counts["drained"]}\n'
+        series = f'concord_service_instances{{service="fleet-mixed",state="drained"}} {counts["drained"]}.0\n'
         return series.encode() in root.raw("GET", "/metrics")
 
     return [

@@ -131,7 +131,7 @@ def whole_files(store: Store, run: Commands) -> list[Case]:
         version = next(versions)
         for name in store.data.ids:
             (folder / f"{name}.cfg").write_text(f"# {name} {version}\n{''.join(lines[:LINES])}")
-        return imported(folder, "app/files/")["imported"]
+        return imported(folder, "app/files/")["changed_keys"]
 
     @contextlib.contextmanager
     def stored() -> Iterator[None]:
@@ -153,7 +153,7 @@ def whole_files(store: Store, run: Commands) -> list[Case]:
     all_changed = [line.replace("check", "backup") for line in lines]
     cases: list[tuple[str, Callable[[], object], object]] = [
         ("import a folder", import_new_files, size),
-        ("import an unchanged folder", lambda: imported(folder, "app/files/")["imported"], 0),
+        ("import an unchanged folder", lambda: imported(folder, "app/files/")["changed_keys"], 0),
         ("diff of an unchanged folder", partial(diff, folder, "app/files/", 0), ""),
         ("diff of a file with one new line", partial(added_lines, one_added), 1),
         ("diff of a file whose lines have all changed", partial(added_lines, all_changed), len(lines)),
@@ -166,7 +166,7 @@ def administration(store: Store, root: Commands) -> list[Case]:
     data = store.data
     return [
         case("status", lambda: root.json("status")["role"], "leader"),
-        case("health of the cluster", lambda: len(root.json("health")["members"]), 1, data.size),
+        case("health of the cluster", lambda: "quorum" in root.listed("findings", "check", "health"), True, data.size),
         case("list backups", partial(root.listed, "backups", "name", "backup", "list"), [data.backup]),
     ]
 
@@ -190,7 +190,7 @@ def whole_store(store: Store, root: Commands) -> list[Case]:
         yield
 
     get = partial(local.text, "--dir", copy, "get", "app/text/000000")
-    period = ["--from", str(data.audited_from_ms), "--upto", str(data.audited_upto_ms)]
+    period = ["--from", str(data.audited_from_ms), "--to", str(data.audited_upto_ms)]
     search = ["audit", "export", *period, "--key", "app/audited"]
     return [
         case("audit export of recent lines", lambda: len(root.text(*search).splitlines()), 1),
