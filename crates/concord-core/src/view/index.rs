@@ -2,6 +2,7 @@
 
 mod keys;
 mod page;
+mod seek;
 mod texts;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ use crate::tree;
 
 pub use keys::LookupKeys;
 use page::Filling;
+use seek::Seeker;
 pub(crate) use texts::Texts;
 
 /// A request for one page of an index lookup.
@@ -306,27 +308,30 @@ pub(crate) fn walk<'a>(
     walk_among(
         state,
         index,
-        (parts, &LookupKeys::All),
+        (parts, &LookupKeys::All, None),
         direction,
         revision,
         visit,
     )
 }
 
-/// Like [`walk`], but the entries of other keys come without their records, which take most of the time to find.
+/// Like [`walk`], but the entries of other keys come without their records, which take most of the time to find. Many of them, and
+/// of the entries that the filter hides, do not come at all.
 fn walk_among<'a>(
     state: &'a State,
     index: &'a Index,
-    (parts, keys): (&[Bounds<'_>], &LookupKeys),
+    (parts, keys, filter): (&[Bounds<'_>], &LookupKeys, Option<&dyn KeyFilter>),
     direction: Direction,
     revision: Revision,
     mut visit: impl FnMut(&[u8], Option<RecordRef<'a>>) -> ControlFlow<()>,
 ) -> Result<(), ViewError> {
     let record_of = |entry: &'a [u8]| newest(state, key_of(entry).filter(|key| keys.contains(key))?);
     let mut present = Ordered {
-        parts: parts.iter().map(|bounds| index.entries.range(*bounds)),
-        range: None,
+        index,
+        parts: parts.iter(),
+        part: None,
         direction,
+        seeker: Seeker::new(keys, filter),
     };
     if revision == state.revision {
         for entry in present {
@@ -425,30 +430,42 @@ impl<'a> Past<'a> {
 }
 
 /// The entries of several parts, in either direction.
-struct Ordered<'a, P> {
-    parts: P,
-    range: Option<tree::Range<'a>>,
+struct Ordered<'a, 'p> {
+    index: &'a Index,
+    parts: core::slice::Iter<'p, Bounds<'p>>,
+    /// The bounds of the current part, and its remaining entries.
+    part: Option<(Bounds<'p>, tree::Range<'a>)>,
     direction: Direction,
+    seeker: Option<Seeker<'p>>,
 }
 
-impl<'a, P: DoubleEndedIterator<Item = tree::Range<'a>>> Iterator for Ordered<'a, P> {
+impl<'a: 'p, 'p> Iterator for Ordered<'a, 'p> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
+        let index = self.index;
         loop {
-            if let Some(range) = &mut self.range {
-                let found = match self.direction {
+            if let Some(((start, end), range)) = &mut self.part
+                && let Some((entry, _)) = match self.direction {
                     Direction::Ascending => range.next(),
                     Direction::Descending => range.next_back(),
-                };
-                if let Some((entry, _)) = found {
-                    return Some(entry);
                 }
+            {
+                if let Some(seeker) = &mut self.seeker
+                    && let Some(bound) = seeker.after(entry, self.direction)
+                {
+                    *range = index.entries.range(match self.direction {
+                        Direction::Ascending => (Bound::Included(bound.as_slice()), *end),
+                        Direction::Descending => (*start, Bound::Excluded(bound.as_slice())),
+                    });
+                }
+                return Some(entry);
             }
-            self.range = Some(match self.direction {
+            let bounds = *match self.direction {
                 Direction::Ascending => self.parts.next(),
                 Direction::Descending => self.parts.next_back(),
-            }?);
+            }?;
+            self.part = Some((bounds, index.entries.range(bounds)));
         }
     }
 }

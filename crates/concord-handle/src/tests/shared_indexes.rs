@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use concord_auth::Read;
 use concord_core::expr::Literal;
 use concord_core::index::IndexName;
-use concord_core::key::KeyRange;
-use concord_core::view::{IndexRequest, LookupKeys, ViewError};
+use concord_core::key::{Key, KeyRange};
+use concord_core::view::{Direction, IndexRequest, KeyFilter, LookupKeys, ReadView, ViewError};
 use serde_json::{Value, json};
 
 use super::link::{open, remote, remote_without};
@@ -150,5 +151,89 @@ async fn a_late_lookup_ends_at_its_last_row_or_fails_with_timeout() {
     // A lookup of one value seeks to the table, and so passes no other entry.
     let page = late("kind", Bound::Included("route"), Bound::Included("route")).unwrap();
     assert_eq!((page.records.len(), page.next), (1, None));
+    db.shutdown().await.unwrap();
+}
+
+/// Shows the keys of some ranges, and counts the keys that it is asked about.
+#[derive(Debug)]
+struct Counting(Vec<KeyRange>, AtomicUsize);
+
+impl KeyFilter for Counting {
+    fn shows(&self, key: &[u8]) -> bool {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.iter().any(|range| range.contains(key))
+    }
+
+    fn ranges(&self) -> &[KeyRange] {
+        &self.0
+    }
+}
+
+fn all_pages(view: &ReadView, mut request: IndexRequest, filter: Option<&dyn KeyFilter>) -> Vec<Key> {
+    let mut keys = Vec::new();
+    loop {
+        let page = view.lookup_shown(&request, filter).unwrap();
+        keys.extend(page.records.into_iter().map(|record| record.key));
+        request.after = page.next;
+        if request.after.is_none() {
+            return keys;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lookup_seeks_past_other_tables_and_hidden_ranges_within_each_value() {
+    let db = open().await;
+    db.ensure_index("kind", "$.kind").await.unwrap();
+    // Each of 1,000 tenants has one row with each of three values.
+    let rows = (0..3_000).map(|number| {
+        (
+            format!("t{:03}:{}", number / 3, number % 3),
+            json!({"kind": number % 3}),
+        )
+    });
+    put_all(&db, rows.collect()).await;
+    let earlier = db.revision();
+    db.delete("t500:1").await.unwrap();
+    let node = db.node().unwrap();
+    let seen = node
+        .service()
+        .view_now(node.caller(), &Read::Lookup("kind"))
+        .unwrap();
+    let cases: [(&str, &[&str]); 5] = [
+        ("t500:", &[""]),
+        ("t000:", &[""]),
+        ("t999:", &[""]),
+        ("", &["t100:", "t500:"]),
+        ("t5", &["t100:", "t500:", "t59", "t900:"]),
+    ];
+    let mut all = IndexRequest::range(
+        IndexName::new("kind").unwrap(),
+        Bound::Unbounded,
+        Bound::Unbounded,
+    );
+    for direction in [Direction::Ascending, Direction::Descending] {
+        for revision in [None, Some(earlier)] {
+            all.direction = direction;
+            all.revision = revision;
+            let every_key = all_pages(seen.view(), all.clone(), None);
+            for (table, shown) in cases {
+                let table = KeyRange::prefix(table);
+                let shown = shown.iter().map(|prefix| KeyRange::prefix(*prefix));
+                let filter = Counting(shown.collect(), AtomicUsize::new(0));
+                let mut request = all.clone();
+                request.keys = LookupKeys::Range(table.clone());
+                request.limit = 20;
+                let found = all_pages(seen.view(), request, Some(&filter));
+                let visits = filter.1.load(Ordering::Relaxed);
+                assert!(
+                    visits < 300,
+                    "{visits} of 3,000 entries for {table:?} and {filter:?}"
+                );
+                let is_wanted = |key: &&Key| table.contains(key.as_bytes()) && filter.shows(key.as_bytes());
+                assert!(found.iter().eq(every_key.iter().filter(is_wanted)), "{found:?}");
+            }
+        }
+    }
     db.shutdown().await.unwrap();
 }

@@ -246,7 +246,7 @@ impl<'a> Filling<'a> {
         walk_among(
             self.view.state(),
             self.index,
-            (&[bounds], &request.keys),
+            (&[bounds], &request.keys, self.filter),
             request.direction,
             self.page.revision,
             |entry, record| visit(self, entry, record),
