@@ -214,6 +214,22 @@ impl<R: Records> Policy<R> {
             .collect()
     }
 
+    /// Returns the ids of the tenants that begin with `prefix`, in order. It reads no other tenant.
+    #[doc(hidden)]
+    pub fn tenant_ids(&self, prefix: &str) -> Vec<String> {
+        let prefix = [stored::TENANTS, prefix.as_bytes()].concat();
+        let mut ids = Vec::new();
+        let mut page = self.records.list(&prefix, None, PAGE_MAX);
+        while let Some((last, _)) = page.last() {
+            let names = page
+                .iter()
+                .filter_map(|(key, _)| key.strip_prefix(stored::TENANTS));
+            ids.extend(names.map(|id| String::from_utf8_lossy(id).into_owned()));
+            page = self.records.list(&prefix, Some(last.as_ref()), PAGE_MAX);
+        }
+        ids
+    }
+
     /// Creates a tenant with its role, its ACL and its quota. Keys that already exist in its namespace belong
     /// to it, unless [`Policy::require_empty`] prevents that.
     ///

@@ -283,6 +283,8 @@ calls! { local:
         = later!(local.poll_position(plan, digest, first));
     95 Reads key_of_lease[plan](key: Key, lease: LeaseId) -> Answer<Option<(Revision, bool)>>
         = local.key_of_lease(plan, key, lease);
+    96 Reads tenants_with_services_named[plan](prefix: String) -> Vec<String>
+        = later!(local.tenants_with_services_named(plan, prefix));
 
     100 Reads scan[plan](request: ScanRequest, cursor: Option<Cursor>, kind: ScanKind) -> Page
         = later!(local.scan(plan, request, cursor, kind));

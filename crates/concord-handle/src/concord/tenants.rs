@@ -23,7 +23,7 @@ pub use self::limit::{InvalidLimit, Limit, Quota};
 pub use super::local::tenants::TenantExport;
 use super::operation::Operation;
 use super::{Concord, call};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 
 /// A tenant at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,19 +86,30 @@ pub struct Tenants<'a> {
 
 /// # Tenants
 impl Concord {
-    /// Returns the tenant of the caller. `of_all`: all tenants with services that the caller may read.
+    /// Returns the tenant of the caller, if its id begins with `prefix`. `of_all`: all such tenants with services that the caller
+    /// may read.
     pub(crate) async fn tenants_with_services(
         &self,
         plan: concord_core::options::ReadPlan,
+        prefix: &str,
         of_all: bool,
     ) -> Result<Vec<String>, Error> {
-        call::tenants_with_services(self, plan, of_all).await
+        if of_all && !prefix.is_empty() {
+            match call::tenants_with_services_named(self, plan, prefix.to_owned()).await {
+                // A server of release 0.12.0 examines all tenants.
+                Err(error) if error.kind() == ErrorKind::Unsupported => {}
+                found => return found,
+            }
+        }
+        let mut tenants = call::tenants_with_services(self, plan, of_all).await?;
+        tenants.retain(|tenant| tenant.starts_with(prefix));
+        Ok(tenants)
     }
 
     /// Returns the tenant to which the token of the caller belongs: for interfaces.
     #[doc(hidden)]
     pub async fn own_tenant(&self, plan: concord_core::options::ReadPlan) -> Result<Option<String>, Error> {
-        Ok(self.tenants_with_services(plan, false).await?.pop())
+        Ok(self.tenants_with_services(plan, "", false).await?.pop())
     }
 
     /// Returns the interface to the tenants of this store.

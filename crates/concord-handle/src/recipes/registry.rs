@@ -251,9 +251,11 @@ impl Registry {
         if prefix.contains('#') {
             return Ok(prefixes);
         }
-        let tenants = self.concord.tenants_with_services(self.plan, of_all).await?;
-        let matching = tenants.iter().filter(|tenant| tenant.starts_with(prefix));
-        prefixes.extend(matching.map(|tenant| format!("{tenant}#")));
+        let tenants = self
+            .concord
+            .tenants_with_services(self.plan, prefix, of_all)
+            .await?;
+        prefixes.extend(tenants.iter().map(|tenant| format!("{tenant}#")));
         Ok(prefixes)
     }
 

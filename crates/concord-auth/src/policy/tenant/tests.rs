@@ -319,3 +319,38 @@ fn tenants_of_two_clusters_differ_although_they_have_the_same_revision_and_time(
     assert_eq!(own.other_tenants(&own), Ok(vec![]));
     assert_eq!(own.other_tenants(&other), Ok(vec![acme]));
 }
+
+#[test]
+fn the_ids_with_a_prefix_are_found_without_reading_other_tenants() {
+    use std::cell::Cell;
+    use std::collections::BTreeMap;
+
+    use bytes::Bytes;
+
+    struct Counted<'a>(&'a BTreeMap<Bytes, Bytes>, &'a Cell<usize>);
+
+    impl Records for Counted<'_> {
+        fn get(&self, key: &[u8]) -> Option<Bytes> {
+            Records::get(&self.0, key)
+        }
+
+        fn list(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Vec<(Bytes, Bytes)> {
+            let found = Records::list(&self.0, prefix, after, limit);
+            self.1.set(self.1.get() + found.len());
+            found
+        }
+    }
+
+    let ids: Vec<String> = (0..2 * PAGE_MAX + 1)
+        .map(|number| format!("t{number:04}"))
+        .collect();
+    let key = |id: &String| stored::tenant_key(&TenantId::new(id.as_str()).unwrap());
+    let records: BTreeMap<Bytes, Bytes> = ids.iter().map(|id| (key(id), Bytes::new())).collect();
+    let read = Cell::new(0);
+    let policy = Policy::new(Counted(&records, &read), 1);
+    for (prefix, count) in [("", ids.len()), ("t1", 1_000), ("t2000", 1), ("web", 0)] {
+        let found = policy.tenant_ids(prefix);
+        assert!(found.iter().eq(ids.iter().filter(|id| id.starts_with(prefix))));
+        assert_eq!((found.len(), read.take()), (count, count));
+    }
+}

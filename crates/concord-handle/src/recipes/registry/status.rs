@@ -264,3 +264,38 @@ impl<'a> Row<'a> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering;
+
+    use crate::tests::link::{open, remote_metered, remote_without};
+
+    #[tokio::test]
+    async fn a_listing_with_a_prefix_gets_nothing_about_other_tenants() {
+        let db = open().await;
+        let (metered, bytes) = remote_metered(&db);
+        let mut answered = Vec::new();
+        for tenant in ["acme", "able", "zeta"] {
+            db.tenants().create(tenant).await.unwrap();
+            db.put(format!("{tenant}:service:web#a"), "").await.unwrap();
+            let found = metered.tenants_with_services(db.read_plan(), "ac", true).await;
+            assert_eq!(found.unwrap(), ["acme"]);
+            answered.push(bytes.swap(0, Ordering::Relaxed));
+        }
+        answered.dedup();
+        assert_eq!(answered.len(), 1, "{answered:?}");
+        for handle in [db.clone(), metered, remote_without(&db, 96)] {
+            for (prefix, expected) in [("a", &["able#web", "acme#web"][..]), ("web", &[][..])] {
+                let found = handle
+                    .registry()
+                    .summaries_of_tenants(prefix, true)
+                    .await
+                    .unwrap();
+                let names: Vec<&str> = found.iter().map(|one| one.service.as_str()).collect();
+                assert_eq!(names, expected);
+            }
+        }
+        db.shutdown().await.unwrap();
+    }
+}

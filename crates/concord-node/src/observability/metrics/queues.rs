@@ -3,7 +3,6 @@
 //! The tree counts the keys of a range without visiting them, so the cost does not grow with the number of jobs.
 
 use concord_auth::Policy;
-use concord_auth::policy::PAGE_MAX;
 use concord_core::document::packed::{Head, head, skip};
 use concord_core::ids::Timestamp;
 use concord_core::key::KeyRange;
@@ -79,16 +78,9 @@ pub fn tenants_with_queues(view: &ReadView) -> Vec<String> {
 
 /// Returns the ids of the tenants that pass a test.
 pub(super) fn tenants_with(view: &ReadView, test: impl Fn(&str) -> bool) -> Vec<String> {
-    let (policy, mut found, mut after) = (Policy::of(view), Vec::new(), None);
-    loop {
-        let page = policy.tenants(after.as_ref(), PAGE_MAX).unwrap_or_default();
-        let ids = page.iter().map(|tenant| tenant.id.to_string());
-        found.extend(ids.filter(|id| test(id)));
-        if page.len() < PAGE_MAX {
-            return found;
-        }
-        after = page.last().map(|tenant| tenant.id.clone());
-    }
+    let mut ids = Policy::of(view).tenant_ids("");
+    ids.retain(|id| test(id));
+    ids
 }
 
 impl Queues {

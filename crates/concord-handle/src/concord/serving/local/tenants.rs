@@ -56,10 +56,20 @@ impl Local {
             let own = seen.principal().tenant().map(String::from_utf8_lossy);
             return Ok(Vec::from_iter(own.map(Into::into)));
         }
+        self.tenants_with_services_named(plan, String::new()).await
+    }
+
+    /// Returns the tenants whose ids begin with `prefix`, and who have services that the caller may read.
+    pub(in crate::concord) async fn tenants_with_services_named(
+        &self,
+        plan: ReadPlan,
+        prefix: String,
+    ) -> Result<Vec<String>, Error> {
         let deadline = Instant::now() + plan.timeout;
         let seen = self.view(KeyRange::all(), |all| Read::Scan(all), &plan).await?;
         let search = seen.search(deadline);
-        let tenants = move || tenants_with_keys(seen.view(), seen.filter(), &[LIST_ROOT, STATE_ROOT]);
+        let tenants =
+            move || tenants_with_keys(seen.view(), seen.filter(), &prefix, &[LIST_ROOT, STATE_ROOT]);
         self.running().searching(search, tenants).await
     }
 
@@ -190,8 +200,13 @@ fn page(local: &Local, seen: &AuthorizedView, after: Option<&TenantId>) -> Resul
     Ok(tenants.collect())
 }
 
-/// Returns the tenants that have a visible key below one of these roots in their namespace.
-fn tenants_with_keys(view: &ReadView, filter: Option<&dyn KeyFilter>, roots: &[&str]) -> Vec<String> {
+/// Returns the tenants whose ids begin with `start`, and who have a visible key below one of these roots in their namespace.
+fn tenants_with_keys(
+    view: &ReadView,
+    filter: Option<&dyn KeyFilter>,
+    start: &str,
+    roots: &[&str],
+) -> Vec<String> {
     let has_keys_below = |prefix: String| {
         let mut request = ScanRequest::new(KeyRange::prefix(prefix));
         request.limit = 1;
@@ -199,19 +214,9 @@ fn tenants_with_keys(view: &ReadView, filter: Option<&dyn KeyFilter>, roots: &[&
         let page = view.scan_shown(&request, filter);
         page.is_ok_and(|page| !page.records.is_empty())
     };
-    let has_keys = |id: &String| roots.iter().any(|root| has_keys_below(format!("{id}:{root}")));
-    let mut found = Vec::new();
-    let mut after = None;
-    loop {
-        let page = Policy::of(view)
-            .tenants(after.as_ref(), PAGE_MAX)
-            .unwrap_or_default();
-        found.extend(page.iter().map(|tenant| tenant.id.to_string()).filter(has_keys));
-        if page.len() < PAGE_MAX {
-            return found;
-        }
-        after = page.last().map(|tenant| tenant.id.clone());
-    }
+    let mut ids = Policy::of(view).tenant_ids(start);
+    ids.retain(|id| roots.iter().any(|root| has_keys_below(format!("{id}:{root}"))));
+    ids
 }
 
 fn tenant_id(text: &str) -> Result<TenantId, Error> {
