@@ -29,8 +29,8 @@ def count_connections(node: Node) -> None:
     lines = (node.fetch("GET", "/metrics") or b"").decode().splitlines()
     metrics = dict(line.split() for line in lines if line.startswith("concord_http_connections"))
     # One connection is that of this request.
-    used = int(metrics["concord_http_connections"]) - 1
-    limit = int(metrics["concord_http_connections_max"])
+    used = int(float(metrics["concord_http_connections"])) - 1
+    limit = int(float(metrics["concord_http_connections_max"]))
     print(f"a registered process has {used} connections, so {limit // used} of them fill the limit of {limit}")
     if used > 2:
         raise RuntimeError("a registered process should have two connections")

@@ -69,7 +69,7 @@ async fn until_two_connections(node: &Node) {
             )
         };
         let found = ["concord_watches ", "concord_http_connections "].map(value);
-        if found == ["1", "3"].map(|count| Some(count.to_owned())) {
+        if found == ["1.0", "3.0"].map(|count| Some(count.to_owned())) {
             return Ok(());
         }
         Err(found)
