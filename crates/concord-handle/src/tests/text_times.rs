@@ -376,6 +376,32 @@ async fn each_consumer_of_a_subscription_stops_before_a_time_in_text() {
 }
 
 #[tokio::test]
+async fn a_subscription_passes_a_time_in_text_within_a_revision_and_loses_no_change() {
+    let db = open().await;
+    let due = db.watch().prefix("t:").only_if(DUE).bind("now", NOW);
+    db.create_subscription("due", due).await.unwrap();
+    let rows = [("t:a", json!(1)), ("t:b", json!(TEXT)), ("t:c", json!(2))];
+    let rows = rows.map(|(name, due)| (name.to_owned(), json!({"due": due})));
+    put_all(&db, Vec::from(rows)).await;
+    let revision = db.revision();
+    put(&db, "t:d", json!(3)).await;
+    let mut consumer = db.consume("due").await.unwrap();
+    assert!(!consumer.next().await.unwrap().unwrap().is_complete());
+    assert_refused(consumer.next().await.unwrap().err());
+
+    let unchecked = db.watch().prefix("t:").only_if(DUE).bind("now", NOW.as_micros());
+    let mut unchecked = unchecked.from_revision(revision).await.unwrap();
+    let whole = unchecked.next().await.unwrap().unwrap();
+    assert_eq!(whole.events[1].key.to_string(), "t:c");
+    let reset = db.reset_subscription("due").from_revision(revision.next());
+    reset.await.unwrap();
+    let mut consumer = db.consume("due").await.unwrap();
+    let next = consumer.next().await.unwrap().unwrap();
+    assert_eq!(next.events[0].key.to_string(), "t:d");
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_write_whose_condition_meets_a_time_in_text_writes_nothing() {
     let node = open().await;
     put(&node, "t:a", json!(1)).await;
