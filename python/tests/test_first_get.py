@@ -3,17 +3,23 @@
 import asyncio
 import contextlib
 import gc
+import math
 import os
 import socket
 import sys
+import threading
 from pathlib import Path
 
 import pytest
-from processes import PATIENCE, background
+from processes import PATIENCE, background, wait_for
 from relay import rejection
 
 import concord_kv
 from concord_kv import aio
+from concord_kv._drivers.threads import Threads, finish
+from concord_kv._transport.messages import Request
+from concord_kv._transport.pool import REQUESTS_MAX
+from concord_kv._transport.semaphore import Semaphore
 
 PACKAGE = str(Path(concord_kv.__file__).parent)
 
@@ -44,7 +50,7 @@ def test_a_blocking_get_calls_few_functions(db, monkeypatch):
     monkeypatch.setattr(db._client.pool().cache, "_credits", 0)
     with calls_of_the_package() as names:
         assert db.get("key") == "value"
-    assert len(names) <= 34, list(names)
+    assert len(names) <= 29, list(names)
 
 
 async def test_a_get_of_a_task_calls_few_functions(directory, monkeypatch):
@@ -53,7 +59,7 @@ async def test_a_get_of_a_task_calls_few_functions(directory, monkeypatch):
         monkeypatch.setattr(db._client.pool().cache, "_credits", 0)
         with calls_of_the_package() as names:
             assert await db.get("key") == "value"
-    assert len(names) <= 36, list(names)
+    assert len(names) <= 31, list(names)
 
 
 def test_a_get_on_an_idle_connection_is_repeated(relayed, relay):
@@ -64,11 +70,86 @@ def test_a_get_on_an_idle_connection_is_repeated(relayed, relay):
     assert next(answers, None) is None
 
 
+def test_an_absent_key_takes_one_request(relayed, relay):
+    relayed.put("key", 1)
+    paths = []
+    relay.intercept = lambda path, _: paths.append(path)
+    assert relayed.get("absent", 2) == 2
+    assert paths == ["/api/v1/kv/absent"]
+
+
+def test_a_get_on_an_idle_connection_leaves_a_silent_endpoint(relay, node):
+    with concord_kv.connect([relay.url, node.url], timeout=PATIENCE) as db:
+        db.put("key", 1)
+        paths, is_over = [], threading.Event()
+        relay.intercept = lambda path, _: paths.append(path) or (is_over.wait(PATIENCE) and (503, b""))
+        assert db.get("key") == 1
+        is_over.set()
+        assert len(paths) == 1 and db._client.pool().endpoint.name == node.url
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_refused_get_on_an_idle_connection_is_repeated_only_with_a_new_token(relay, tmp_path, is_replaced):
+    file = tmp_path / "token"
+    file.write_text("old")
+    with concord_kv.connect(relay.url, token_file=file, timeout=PATIENCE) as db:
+        db.put("key", 1)
+        file.write_text("new" if is_replaced else "old")
+        answers = iter([rejection(401, "unauthorized", retryable=False)])
+        relay.intercept = lambda *_: next(answers, None)
+        with contextlib.nullcontext() if is_replaced else pytest.raises(concord_kv.Error, match="unauthorized"):
+            assert db.get("key") == 1
+
+
+def test_a_child_does_not_repeat_the_get_of_its_parent(relayed, relay):
+    relayed.put("key", 1)
+    pool, paths = relayed._client.pool(), []
+
+    def fork(path, _):
+        paths.append(path)
+        pool.pid = os.getppid()
+        return rejection(503, "no_quorum", retryable=True)
+
+    relay.intercept = fork
+    with pytest.raises(concord_kv.Error, match="parent process"):
+        relayed.get("key")
+    assert len(paths) == 1
+
+
+def test_a_get_on_an_idle_connection_needs_a_permit(relayed):
+    relayed.put("key", 1)
+    requests = relayed._client.pool().requests
+    assert all(requests.try_acquire(holder, math.inf) for holder in range(REQUESTS_MAX))
+    get = background(relayed.get, "key")
+    wait_for(lambda: requests._waiters)
+    requests.release(0)
+    assert get.result(PATIENCE) == 1
+    assert len(requests._holders) == REQUESTS_MAX - 1
+
+
+def test_a_permit_has_one_holder_wherever_another_caller_interrupts_its_handover():
+    def overtake(frame, event, _):
+        if event == "line" and frame.f_code.co_name in ("release", "_admit"):
+            tries.append(semaphore.try_acquire("late", math.inf))
+        return overtake
+
+    semaphore, tries = Semaphore(Threads(), 1), []
+    assert semaphore.try_acquire("first", math.inf)
+    assert not finish(semaphore.acquire("waiter", 0, math.inf))
+    before = sys.gettrace()
+    sys.settrace(overtake)
+    try:
+        semaphore.release("first")
+    finally:
+        sys.settrace(before)
+    assert tries and not any(tries) and list(semaphore._holders) == ["waiter"]
+
+
 def test_a_get_that_has_begun_before_a_close_or_a_fork_sends_nothing(relayed, relay, monkeypatch):
     relayed.put("key", 1)
     paths = []
     relay.intercept = lambda path, _: paths.append(path)
-    inherited, late = (relayed._client.read("/kv/key") for _ in range(2))
+    inherited, late = (relayed._client.send(Request("GET", "/kv/key")) for _ in range(2))
     with monkeypatch.context() as patch, pytest.raises(concord_kv.Error, match="parent process"):
         patch.setattr(relayed._client.pool(), "pid", os.getppid())
         asyncio.run(inherited)

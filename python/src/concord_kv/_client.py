@@ -5,10 +5,13 @@ import weakref
 from collections.abc import Iterable
 
 from ._drivers import Driver, Operation
+from ._errors import Error
 from ._settings import Settings
-from ._transport.call import Call
+from ._times import steady_clock
+from ._transport.call import Call, first_read_timeout, token_line
+from ._transport.connection import Timeouts
 from ._transport.directory import Directory
-from ._transport.messages import Request
+from ._transport.messages import Request, encode_request
 from ._transport.pool import Held, Pool
 from ._transport.scope import Scope
 from ._transport.write_ids import READ_POSITION
@@ -49,8 +52,40 @@ class Client:
     def send(self, request: Request, scope: Scope | None = None) -> Operation[Fields]:
         return self.call(request, scope).run()
 
-    def read(self, path: str) -> Operation[Fields]:
-        return self.call(Request("GET", path)).run()
+    async def read(self, path: str, pool: Pool | None = None) -> Fields:
+        """Has the result of a call, but builds one only if an attempt on an idle connection fails (ADR 125).
+
+        A caller that has not waited since `pool()` can pass its result, which saves a system call.
+        """
+        pool = pool or self.pool()
+        endpoint = pool.endpoint
+        timeout = self.settings.timeout
+        began = steady_clock()
+        timeouts = Timeouts(began + timeout, first_read_timeout(endpoint, timeout))
+        may_send = not (pool.is_closed or (self._fails_fast and pool.breaker.is_open()))
+        holder = object()
+        try:
+            has_permit = may_send and pool.requests.try_acquire(holder, timeouts.deadline)
+            if has_permit and (connection := pool.take_idle(endpoint)):
+                token = endpoint.token_file.token if endpoint.token_file else ""
+                headers = endpoint.headers + token_line(endpoint, token) if token else endpoint.headers
+                try:
+                    try:
+                        request = encode_request("GET", endpoint.base_path, path, headers)
+                        response = await connection.exchange(self.driver, request, timeouts, None, keeps_headers=False)
+                    finally:
+                        pool.give_back(endpoint, connection)
+                    data = pool.data_of(response)
+                    pool.breaker.close()
+                    return data
+                except (OSError, Error) as failure:
+                    call = self.call(Request("GET", path))
+                    if not await call.take_over(pool, endpoint, token, began, failure):
+                        raise
+                return await call.attempt_until_result()
+        finally:
+            pool.requests.release(holder)
+        return await self.call(Request("GET", path)).run()
 
     def write(self, method: str, path: str, body: Fields | None = None) -> Operation[Fields]:
         return self.call(Request(method, path, body, is_write=True)).run()

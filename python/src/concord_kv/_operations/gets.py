@@ -34,9 +34,12 @@ async def fetch(client: Client, pool: Pool, key: str, timeout: float | None = No
     """Returns the value, or `ABSENT`."""
     cache = pool.cache if type(key) is str else None
     headers = cache.headers_for(1) if cache else ""
+    if not headers and timeout is None:
+        found = await record_of(client.read(path_of(key), pool))
+        return ABSENT if found is None else decode_value(found)
     sent_at = steady_clock()
     call = client.call(Request("GET", path_of(key), timeout=timeout, headers=headers))
-    found = await record_of(call)
+    found = await record_of(call.run())
     value = ABSENT if found is None else decode_value(found)
     if cache and headers:
         cache.keep((key,), (value,), call.response, sent_at)

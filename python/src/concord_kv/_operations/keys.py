@@ -1,6 +1,6 @@
 """Single keys and scans."""
 
-import re
+import string
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -22,14 +22,14 @@ _PAGE_RECORDS = 1000
 _READ_KEYS_MAX = 500
 # The parts of a transaction.
 _PUT_KEYS_MAX = 10_000
-_is_plain = re.compile(r"[A-Za-z0-9_.:-]+").fullmatch
+_PLAIN_CHARACTERS = string.ascii_letters + string.digits + "_.:-"
 
 
 def path_of(key: str) -> str:
     # /kv/bulk is another route.
     if key == "bulk":
         return "/kv/%62ulk"
-    if isinstance(key, str) and _is_plain(key):
+    if isinstance(key, str) and key and not key.strip(_PLAIN_CHARACTERS):
         return "/kv/" + key
     if not text(key, "a key"):
         raise Error("invalid_key", "a key must not be empty")
@@ -65,13 +65,13 @@ def decode_record(fields: Fields, age: float | None = None) -> Record:
 
 
 async def find(client: Client, key: str, query: str = "") -> Fields | None:
-    return await record_of(client.call(Request("GET", path_of(key) + query)))
+    return await record_of(client.read(path_of(key) + query))
 
 
-async def record_of(call: Call) -> Fields | None:
+async def record_of(read: Operation[Fields]) -> Fields | None:
     """Runs the read of a key. Returns `None` if that is absent."""
     try:
-        return await call.run()
+        return await read
     except NotFound as error:
         # Another program at the endpoint can answer with the same code.
         if "key" not in error.details:
@@ -82,9 +82,9 @@ async def record_of(call: Call) -> Fields | None:
 async def find_at(caller: Caller, key: str, revision: int | None) -> tuple[Fields | None, int]:
     """Reads at a revision, or at the newest one, and also returns that revision."""
     if revision is not None:
-        return await record_of(caller(Request("GET", f"{path_of(key)}?revision={revision}"))), revision
+        return await record_of(caller(Request("GET", f"{path_of(key)}?revision={revision}")).run()), revision
     call = caller(Request("GET", path_of(key)))
-    found = await record_of(call)
+    found = await record_of(call.run())
     return found, call.response.required_revision()
 
 
@@ -125,7 +125,7 @@ async def find_many(wanted: list[str], read: Callable[[list[str]], Operation[Fie
 
 async def record(client: Client, key: str, level: str = "") -> Record | None:
     call = client.call(Request("GET", with_level(f"{path_of(key)}?with_ttl", level)))
-    found = await record_of(call)
+    found = await record_of(call.run())
     return None if found is None else decode_record(found, call.response.age())
 
 

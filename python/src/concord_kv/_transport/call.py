@@ -1,7 +1,7 @@
 """One request with its retries. All attempts of a write have one id. The error says whether one may have arrived.
 
-docs/reference/client-rules.md has the rules. An attempt that succeeds calls few functions, because each takes about a
-hundredth of the time of a `get`. A test counts them.
+docs/reference/client-rules.md has the rules. `Client.read` makes its first attempt without a call, and leaves any
+failure to one.
 """
 
 import os
@@ -26,6 +26,14 @@ _PAUSE_SECONDS_MAX = 0.25
 _BEFORE_THE_STORE = ("unauthorized", "forbidden", "unsupported", "bad_response", "open_failed", "closed")
 
 
+def first_read_timeout(endpoint: Endpoint, timeout: float) -> float:
+    return min(_READ_TIMEOUT_SECONDS, timeout / 3) if endpoint.is_remote else timeout
+
+
+def token_line(endpoint: Endpoint, token: str) -> str:
+    return f"{endpoint.token_header}{token}\r\n"
+
+
 class Call:
     # Those of the last attempt.
     endpoint: Endpoint
@@ -46,39 +54,57 @@ class Call:
     async def run(self) -> Fields:
         """Returns the data of the answer. After an error, another run continues with the same write id."""
         request, pool = self._request, self._pool
-        began = self._started = steady_clock()
-        self._deadline = began + self._timeout + request.wait
-        # The last failure at each endpoint.
-        self._causes: dict[Endpoint, Exception] = {}
-        self._failures = self._read_timeouts = 0
-        self._is_probe = request.is_probe or (request.fails_fast and pool.breaker.is_open())
+        began = steady_clock()
+        self._start(began, is_probe=request.is_probe or (request.fails_fast and pool.breaker.is_open()))
         if self._is_probe:
             pool.breaker.check_may_probe()
-        needs_permit = not (request.wait or request.is_urgent)
+        if request.wait or request.is_urgent:
+            return await self.attempt_until_result()
         try:
-            if needs_permit and not pool.requests.try_acquire(self, self._deadline):
+            if not pool.requests.try_acquire(self, self._deadline):
                 await self._wait_for_permit()
-                began = steady_clock()
-            while True:
-                endpoint = self.endpoint = pool.endpoint
-                try:
-                    connection = self._take_idle(endpoint) or await self._connect(endpoint)
-                    if request.is_write:
-                        connection = await self._choose_write_id(endpoint, connection)
-                    self.response = await self._exchange(endpoint, connection, request)
-                    return self._read_answer()
-                except (OSError, Error) as failure:
-                    if not await self._handle_failure(endpoint, failure, began):
-                        raise
-                began = steady_clock()
+            return await self.attempt_until_result()
         finally:
-            if needs_permit:
-                pool.requests.release(self)
+            pool.requests.release(self)
+
+    async def take_over(self, pool: Pool, endpoint: Endpoint, token: str, began: float, failure: Exception) -> bool:
+        """Treats the failed attempt of a read as its own first one. Returns the same as `_handle_failure`."""
+        # After a fork, the handle has another pool, with which the child would repeat the read of its parent.
+        self._pool = pool
+        self._token = token
+        self._start(began, is_probe=False)
+        if isinstance(failure, Error):
+            self._note_rejection(failure)
+        return await self._handle_failure(endpoint, failure, began)
+
+    async def attempt_until_result(self) -> Fields:
+        """Continues a call that has started. Its caller has the permit, if it needs one."""
+        request = self._request
+        while True:
+            began = steady_clock()
+            endpoint = self.endpoint = self._pool.endpoint
+            try:
+                connection = self._take_idle(endpoint) or await self._connect(endpoint)
+                if request.is_write:
+                    connection = await self._choose_write_id(endpoint, connection)
+                self.response = await self._exchange(endpoint, connection, request)
+                return self._read_answer()
+            except (OSError, Error) as failure:
+                if not await self._handle_failure(endpoint, failure, began):
+                    raise
 
     def renew_write_id(self) -> None:
         """Gives the next run a new id, unless an attempt may have written. The store refuses an id that is too old."""
         if not self._open_writes:
             self._write_id = self._request.write_id
+
+    def _start(self, now: float, is_probe: bool) -> None:
+        self._started = now
+        self._deadline = now + self._timeout + self._request.wait
+        self._is_probe = is_probe
+        # The last failure at each endpoint.
+        self._causes: dict[Endpoint, Exception] = {}
+        self._failures = self._read_timeouts = 0
 
     async def _wait_for_permit(self) -> None:
         if not await self._pool.requests.acquire(self, self._timeout, self._deadline):
@@ -124,7 +150,7 @@ class Call:
         # All attempts of a write need the same token, once one of them may have arrived.
         if not self._open_writes:
             self._token = file.token
-        return f"{endpoint.token_header}{self._token}\r\n"
+        return token_line(endpoint, self._token)
 
     def _may_pass(self, failure: Exception) -> bool:
         if isinstance(failure, Error):
@@ -170,7 +196,9 @@ class Call:
                 self._open_writes += 1
             timeouts = Timeouts(self._deadline, self._read_timeout(endpoint) + request.wait)
             encoded = request.encode(endpoint.base_path, headers)
-            return await connection.exchange(self._driver, encoded, timeouts, request.answer_bytes_max)
+            return await connection.exchange(
+                self._driver, encoded, timeouts, request.answer_bytes_max, keeps_headers=True
+            )
         finally:
             if scope:
                 scope.connection = None
@@ -180,19 +208,20 @@ class Call:
         try:
             data = self._pool.data_of(self.response)
         except Error as error:
-            if self._request.is_write and not error.may_have_written:
-                self._open_writes -= 1
-            if not self._may_pass(error):
-                self._pool.breaker.close()
+            self._note_rejection(error)
             raise
         self._pool.breaker.close()
         return data
 
+    def _note_rejection(self, error: Error) -> None:
+        if self._request.is_write and not error.may_have_written:
+            self._open_writes -= 1
+        if not self._may_pass(error):
+            self._pool.breaker.close()
+
     def _read_timeout(self, endpoint: Endpoint) -> float:
-        if not endpoint.is_remote:
-            return self._timeout
-        rounds = self._read_timeouts // len(self._pool.endpoints)
-        return min(_READ_TIMEOUT_SECONDS, self._timeout / 3) * 2.0**rounds
+        rounds = self._read_timeouts // len(self._pool.endpoints) if endpoint.is_remote else 0
+        return first_read_timeout(endpoint, self._timeout) * 2.0**rounds
 
     def _is_abandoned(self) -> bool:
         is_closed = self._pool.is_closed and not (self._request.outlasts_close and self._pool.sends_releases)

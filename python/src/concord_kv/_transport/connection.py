@@ -59,10 +59,11 @@ class Endpoint(Protocol):
 class _Parts:
     """Collects a response from its parser. Built-in functions are its fastest callbacks."""
 
-    def __init__(self) -> None:
+    def __init__(self, keeps_headers: bool) -> None:
         self.headers: dict[bytes, bytes] = {}
         self.chunks: list[bytes] = []
-        self.on_header = self.headers.__setitem__
+        if keeps_headers:
+            self.on_header = self.headers.__setitem__
         self.on_body = self.chunks.append
         self.on_message_begin = partial(setattr, self, "is_last", True)
         self.response: Response | None = None
@@ -86,7 +87,9 @@ class Connection:
         self._socket = sock
         self._driver = driver
         self._pid = os.getpid()
-        self._parts = _Parts()
+        # A parser looks up its callbacks only once. They can alternate, because a surplus byte ends the connection.
+        self._with_headers = _Parts(keeps_headers=True)
+        self._without_headers = _Parts(keeps_headers=False)
         self.is_reusable = True
         sock.setblocking(False)
 
@@ -120,12 +123,12 @@ class Connection:
                 await self._wait(select.POLLOUT, timeouts)
 
     async def exchange(
-        self, driver: Driver, request: bytes, timeouts: Timeouts, answer_bytes_max: int | None
+        self, driver: Driver, request: bytes, timeouts: Timeouts, answer_bytes_max: int | None, keeps_headers: bool
     ) -> Response:
         """An idle connection can go from a task to a thread, and back. So each exchange has its own driver."""
         self._driver = driver
         self.is_reusable = False
-        parts = self._parts
+        parts = self._with_headers if keeps_headers else self._without_headers
         rest: bytes | memoryview = request
         while (sent := self._send(rest)) < len(rest):
             rest = memoryview(rest)[sent:]

@@ -22,6 +22,10 @@ def segment(name: str, what: str) -> str:
     return quote(name, safe=":")
 
 
+def encode_request(method: str, base_path: str, path: str, headers: str, body: str = "") -> bytes:
+    return f"{method} {base_path}/api/v1{path} HTTP/1.1\r\n{headers}\r\n{body}".encode()
+
+
 def _check_unicode(body: Fields) -> None:
     try:
         json.dumps(body, ensure_ascii=False).encode("utf-16", "surrogatepass").decode("utf-16")
@@ -71,12 +75,11 @@ class Request:
                 _check_unicode(self.body)
 
     def encode(self, base_path: str, headers: str) -> bytes:
-        head = f"{self.method} {base_path}/api/v1{self.path} HTTP/1.1\r\n{headers}{self.headers}"
-        if self.body is None:
-            return f"{head}\r\n".encode()
-        # The text is ASCII, so its length is that of its bytes.
-        body = self._content
-        return f"{head}content-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode()
+        headers += self.headers
+        if self.body is not None:
+            # The text is ASCII, so its length is that of its bytes.
+            headers += f"content-type: application/json\r\ncontent-length: {len(self._content)}\r\n"
+        return encode_request(self.method, base_path, self.path, headers, self._content)
 
 
 @dataclass(slots=True, repr=False)

@@ -2,6 +2,9 @@
 
 A signal handler can raise an exception between any two lines, also just before a release. So each permit names its
 holder, and expires.
+
+While nobody waits, no lock is taken. The limit still holds: `try_acquire` enters its holder before it looks for waiters
+and counts, and `_admit` enters a holder before it removes the waiter. So one of them always sees the other.
 """
 
 import threading
@@ -23,11 +26,11 @@ class Semaphore:
 
     def try_acquire(self, holder: object, expires_at: float) -> bool:
         """Does the same as `acquire`, without a wait."""
-        with self._lock:
-            if self._waiters or len(self._holders) >= self._permits:
-                return False
-            self._holders[holder] = expires_at
+        self._holders[holder] = expires_at
+        if not self._waiters and len(self._holders) <= self._permits:
             return True
+        self.release(holder)
+        return False
 
     async def acquire(self, holder: object, timeout: float, expires_at: float) -> bool:
         """Returns whether the holder has a permit. Call `release` after any result, also after an exception."""
@@ -42,6 +45,9 @@ class Semaphore:
         return holder in self._holders
 
     def release(self, holder: object) -> None:
+        # A holder without a permit needs the lock, because another thread may be admitting it.
+        if self._holders.pop(holder, None) is not None and not self._waiters:
+            return
         with self._lock:
             self._holders.pop(holder, None)
             if self._waiters:
@@ -56,6 +62,7 @@ class Semaphore:
 
     def _admit(self) -> None:
         while self._waiters and len(self._holders) < self._permits:
-            holder, (admitted, expires_at) = self._waiters.popitem(last=False)
+            holder, (admitted, expires_at) = next(iter(self._waiters.items()))
             self._holders[holder] = expires_at
+            self._waiters.pop(holder, None)
             admitted.set()
