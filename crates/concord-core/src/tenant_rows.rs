@@ -1,6 +1,7 @@
 //! Which keys are the rows of a table of all tenants, and which belong to queues and recipes.
 //!
-//! Both rules read only the key: a tenant need not exist. Apply uses them for indexes, so they are part of machine version 12.
+//! Both rules read only the key: a tenant need not exist. Apply uses them for indexes and for the reserve of a full store, so
+//! they are part of machine version 12.
 //! A later change of the valid tenant ids or of the recipes must not change them without a new version.
 
 use alloc::vec::Vec;
@@ -175,6 +176,12 @@ pub(crate) fn recipe_of(key: &[u8]) -> Option<&[u8]> {
     let mut namespaces = RECIPE_NAMESPACES.iter();
     let name = namespaces.find_map(|namespace| after_namespace(rest, namespace))?;
     (name != b"#").then_some(beginning)
+}
+
+/// Returns whether a key belongs to a recipe with this namespace, such as `service`, also to one of a tenant.
+pub(crate) fn is_key_of_recipe(key: &[u8], namespace: &str) -> bool {
+    let rest = split_tenant(key).map_or(key, |(_, rest)| rest);
+    after_namespace(rest, namespace).is_some() && is_recipe_key(key)
 }
 
 /// Returns the tenant id before the first `:` of a key, and what follows that; `None` if the key begins with no valid id.

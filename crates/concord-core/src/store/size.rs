@@ -8,8 +8,8 @@
 //! The size is an estimate of memory that depends only on the content of the state, so all replicas decide alike.
 //! Once the data has reached the limit, requests that would add to it are rejected. The request that reaches the limit
 //! may end within the margin. History uses what the data leaves, and is compacted beyond that. A delete therefore makes
-//! room at once, and the margin keeps the newest changes for watchers of a full store. Locks and elections have a small
-//! reserve beyond the limit. The index entries of a tenant leave room for others (ADR 14).
+//! room at once, and the margin keeps the newest changes for watchers of a full store. Locks, elections and services
+//! have a small reserve beyond the limit. The index entries of a tenant leave room for others (ADR 14).
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -29,6 +29,7 @@ use crate::reply::{InvalidRequestReason, Quota, Rejection, Reply};
 use crate::restore::{RestoreId, RestoreStep};
 use crate::settings::{BeforeFall, DiskReport, LimitChange, StoreLimit};
 use crate::state::State;
+use crate::tenant_rows::is_key_of_recipe;
 use crate::version::MachineVersion;
 
 /// What an entry needs beside its bytes: its share of a leaf and of the nodes above it.
@@ -37,7 +38,7 @@ const ENTRY_BYTES: u64 = 32;
 const ROUNDING_PART: u64 = 4;
 /// The part of the limit that is the margin.
 const MARGIN_PART: u64 = 8;
-/// How far locks and elections may take the data beyond the margin.
+/// How far locks, elections and services may take the data beyond the margin.
 const RESERVE_BYTES: u64 = 64 * 1_024;
 /// With fewer leases and attached keys than this, the reserve is open however far the store exceeds its limit.
 const RESERVE_ENTRIES: usize = 256;
@@ -77,6 +78,11 @@ impl RecordRef<'_> {
     pub(crate) fn counted_bytes(&self) -> u64 {
         record_bytes(self.key(), &self.header(), self.stored().bytes())
     }
+}
+
+/// Returns the size of the data at which the reserve ends.
+const fn reserve_end(limit: u64) -> u64 {
+    limit.saturating_add(margin(limit)).saturating_add(RESERVE_BYTES)
 }
 
 const fn full(limit: u64) -> Rejection {
@@ -202,9 +208,25 @@ impl Store {
     /// Returns whether a full store can still take a lock. The program that would empty it may need one.
     fn has_reserve(&self, limit: u64) -> bool {
         let state = &self.state;
-        let end = limit.saturating_add(margin(limit)).saturating_add(RESERVE_BYTES);
+        let end = reserve_end(limit);
         state.version.version >= MachineVersion::SIXTH
             && (self.data_bytes() < end || state.leases.len() + state.lease_keys.len() < RESERVE_ENTRIES)
+    }
+
+    /// Returns whether a record is of a kind that the reserve takes.
+    fn may_use_reserve(&self, key: &[u8], header: &Header, limit: u64) -> bool {
+        if header.lease.is_some_and(|lease| is_holder(key, lease)) {
+            return true;
+        }
+        if self.state.version.version < MachineVersion::TWELFTH {
+            return false;
+        }
+        // A listed instance. Its state key ends with its lease, and so counts as a holder.
+        if header.lease.is_some() {
+            return is_key_of_recipe(key, "service");
+        }
+        // A drain mark has no lease, so `RESERVE_ENTRIES` would not bound it.
+        is_key_of_recipe(key, "@service") && self.data_bytes() < reserve_end(limit)
     }
 
     /// Checks that the store can take the small object that a command creates, such as a lease.
@@ -329,20 +351,20 @@ impl Store {
         data: u64,
         limit: u64,
     ) -> Result<(), Rejection> {
-        let (mut removed, mut added, mut are_holders) = (0_u64, 0_u64, true);
+        let (mut removed, mut added, mut may_use_reserve) = (0_u64, 0_u64, true);
         for (key, after) in writes {
             if let Some(current) = self.current(key) {
                 removed = removed.saturating_add(self.indexed_record_bytes(key, &current.record));
             }
             if let Some((header, value)) = after {
-                are_holders &= header.lease.is_some_and(|lease| is_holder(key, lease));
+                may_use_reserve &= self.may_use_reserve(key, &header, limit);
                 let record = RecordRef::staged(key, header, value);
                 added = added.saturating_add(self.indexed_record_bytes(key, &record));
             }
         }
         let growth = added.saturating_sub(removed);
         let fits = data < limit && data.saturating_add(growth) <= limit.saturating_add(margin(limit));
-        let is_reserved = || are_holders && growth <= RESERVE_GROWTH_BYTES && self.has_reserve(limit);
+        let is_reserved = || may_use_reserve && growth <= RESERVE_GROWTH_BYTES && self.has_reserve(limit);
         if growth == 0 || fits || is_reserved() {
             Ok(())
         } else {

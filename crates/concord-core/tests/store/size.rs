@@ -384,6 +384,36 @@ fn a_full_store_has_a_bounded_reserve_for_locks() {
 }
 
 #[test]
+fn instances_and_drain_marks_use_the_reserve_from_version_12_on() {
+    const MARK: &str = "@service:web#drain#a";
+    let list = |name: &str| Command::Put {
+        key: key(name),
+        value: Value::text("address").into(),
+        lifetime: Lifetime::Lease(LeaseId::new(1)),
+        condition: None,
+        return_previous: false,
+    };
+    let mut log = limited();
+    fill(&mut log, "k");
+    log.bytes(vec![Store::raise(MachineVersion::ELEVENTH).unwrap()]);
+    take_lock(&mut log, 1, "").into_result().unwrap();
+    assert_eq!(log.run(list("service:web#a")), FULL);
+    assert_eq!(log.put(MARK, "reason"), FULL);
+
+    log.bytes(vec![Store::raise(MachineVersion::TWELFTH).unwrap()]);
+    log.run(list("service:web#a")).into_result().unwrap();
+    log.run(list("acme:service:web#a")).into_result().unwrap();
+    log.put(MARK, "reason").into_result().unwrap();
+    assert_eq!(log.run(list("service:other")), FULL);
+    assert_eq!(log.put("service:web#without-lease", "address"), FULL);
+
+    let reason = "r".repeat(1_000);
+    assert!((0..1_000).any(|number| log.put(&format!("{MARK}{number}"), &reason) == FULL));
+    assert!(log.view().size().data_bytes < LIMIT + LIMIT / 8 + 68 * 1_024);
+    take_lock(&mut log, 2, "").into_result().unwrap();
+}
+
+#[test]
 fn a_store_far_above_its_limit_still_grants_a_lock() {
     let mut log = unlimited();
     log.bytes(vec![Store::raise(MachineVersion::SIXTH).unwrap()]);
