@@ -78,8 +78,9 @@ class Registry:
         for an unknown instance, and `ConditionFailed` for the last one that serves or for one without a state.
 
         Args:
-            reason: A text for other operators.
+            reason: A text for other operators. It is added to the reason of an earlier drain.
             ttl: How long the mark lasts. Without it, it lasts until `undrain`, also across restarts of the instance.
+                Of two drains, the longer one counts.
             allow_last: Whether to drain it although no other instance serves.
             wait: The time after which it raises `OutcomeUnknown` with the code "timeout". The mark then stays.
         """

@@ -121,10 +121,11 @@ pub(crate) struct DrainArgs {
     pub(crate) service: String,
     /// The name of the instance.
     pub(crate) instance: String,
-    /// A text for other operators, of up to 1,024 bytes.
+    /// A text for other operators, of up to 1,024 bytes. It is added to the reason of an earlier drain.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
     /// Let the instance return after this time, for example 2h. Without it, it stays drained until `undrain`.
+    /// Of two drains, the longer one counts.
     #[arg(long)]
     pub(crate) ttl: Option<String>,
     /// Drain the instance even if no other instance serves.

@@ -15,7 +15,7 @@ use futures::future::try_join;
 use futures::pin_mut;
 use futures::stream::TryStreamExt as _;
 
-use super::state::{ATTEMPTS_MAX, FORMAT, StoredMark, keeps_changing, naming_keys};
+use super::state::{ATTEMPTS_MAX, DrainMark, FORMAT, StoredMark, keeps_changing, naming_keys, unchanged};
 use super::{Entry, Registry};
 use crate::concord::retried::refused_before;
 use crate::concord::{Operation, ttl_millis};
@@ -32,8 +32,8 @@ impl Registry {
     /// Takes an instance out of the list without ending its process, and waits until it has left.
     ///
     /// This writes a mark, which stays until [`Registry::undrain`], also if the instance restarts. If the instance has a mark
-    /// already, its reason and TTL are replaced. The caller needs `read` at `service:NAME#*`, and `read` and `write` at
-    /// `@service:NAME#*`.
+    /// already, a new reason is added to its reason, and it lasts as long as the longer of the two drains. The caller needs
+    /// `read` at `service:NAME#*`, and `read` and `write` at `@service:NAME#*`.
     ///
     /// ```
     /// # #[tokio::main]
@@ -105,7 +105,8 @@ impl Drain {
         self
     }
 
-    /// Lets the mark expire after this time. By default, it stays until [`Registry::undrain`].
+    /// Lets the mark expire after this time. By default, it stays until [`Registry::undrain`]. A TTL never shortens an
+    /// existing mark.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
         self
@@ -165,15 +166,22 @@ impl Drain {
                 Ok(conditions) => conditions,
                 Err(refusal) => return refuse(entry, refusal).await,
             };
+            let earlier = found.mark.as_ref().map(DrainMark::of);
+            let reason = match self.joined_reason(earlier.as_ref()) {
+                Ok(reason) => reason,
+                Err(refusal) => return refuse(entry, refusal).await,
+            };
+            let since = earlier.and_then(|earlier| earlier.since);
             let stored = StoredMark {
                 format: FORMAT,
-                reason: self.reason.clone(),
-                since: clock.at.get(),
+                reason,
+                since: since.unwrap_or(clock.at).get(),
             };
             let mut put = key(&mark).put(Doc(&stored));
-            if let Some(ttl) = self.ttl {
+            if let Some(ttl) = self.longer_ttl(entry, found.mark.as_ref()).await? {
                 put = put.ttl(ttl);
             }
+            let conditions = conditions.when(unchanged(&mark, found.mark.as_ref()));
             let done = concord.draft(conditions.then(put)).await?;
             if done.succeeded && done.results.is_empty() {
                 return Err(refused_before());
@@ -186,6 +194,39 @@ impl Drain {
             }
         }
         Err(keeps_changing(&entry.instance))
+    }
+
+    /// Returns the reason of an earlier mark together with this one. A repeated drain adds nothing.
+    fn joined_reason(&self, earlier: Option<&DrainMark>) -> Result<String, Error> {
+        let earlier = earlier.map_or("", |earlier| earlier.reason.as_str());
+        let new = self.reason.as_str();
+        if earlier.is_empty() {
+            return Ok(new.to_owned());
+        }
+        if new.is_empty() || format!("; {earlier}; ").contains(&format!("; {new}; ")) {
+            return Ok(earlier.to_owned());
+        }
+        let joined = format!("{earlier}; {new}");
+        if joined.len() > INSTANCE_NOTE_BYTES_MAX {
+            let message = format!(
+                "the instance has a drain mark already, and both reasons together may have at most \
+                 {INSTANCE_NOTE_BYTES_MAX} bytes: give a shorter reason, or none"
+            );
+            return Err(Error::invalid_request(message));
+        }
+        Ok(joined)
+    }
+
+    /// Returns a TTL that ends neither this drain nor an earlier one too soon. `None`: one of them has no end.
+    async fn longer_ttl(&self, entry: &Entry, earlier: Option<&Record>) -> Result<Option<Duration>, Error> {
+        let (Some(ttl), Some(earlier)) = (self.ttl, earlier) else {
+            return Ok(self.ttl);
+        };
+        // If the mark has ended meanwhile, the condition of the write fails.
+        let Some(left) = entry.concord.ttl(&earlier.key).await?.into_inner() else {
+            return Ok(Some(ttl));
+        };
+        Ok(left.duration().map(|left| left.max(ttl)))
     }
 
     /// Returns the conditions under which the mark may be written, or why it may not. The write checks them again, so two
@@ -214,8 +255,8 @@ impl Drain {
             return Ok(Ok(conditions));
         }
         // It does not count as serving anyway.
-        if let Some(mark) = &found.mark {
-            return Ok(Ok(conditions.when(exists(mark))));
+        if found.mark.is_some() {
+            return Ok(Ok(conditions));
         }
         let Some(other) = other_that_serves(entry, keys).await? else {
             return Ok(Err(last_instance(entry)));

@@ -309,7 +309,7 @@ impl ProcessKeys {
     }
 }
 
-fn unchanged(name: &Key, found: Option<&Record>) -> When {
+pub(super) fn unchanged(name: &Key, found: Option<&Record>) -> When {
     match found {
         Some(record) => key(name).mod_revision().is(record.mod_revision),
         None => key(name).is_absent(),

@@ -202,7 +202,8 @@ pub(crate) struct DrainedBody {
 
 /// Takes an instance out of the list without ending it, and waits until it has left.
 ///
-/// The mark stays until it is removed, also if the instance restarts. `condition_failed` has the detail `reason`:
+/// The mark stays until it is removed, also if the instance restarts. A second drain adds its reason to the mark, which then
+/// lasts as long as the longer of the two. `condition_failed` has the detail `reason`:
 /// `last_instance` if no other instance serves, or `no_state` if the instance has no state key. An error after the mark was
 /// written, such as `timeout`, has the detail `mark` with the value `stays`.
 #[utoipa::path(

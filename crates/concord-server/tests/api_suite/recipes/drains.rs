@@ -141,13 +141,40 @@ async fn a_drain_mark_with_a_ttl_ends_by_itself_and_a_long_reason_is_refused() {
     let refused = drain.clone().reason("x".repeat(1_025)).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::InvalidRequest);
     let token = one.fence().unwrap().token;
-    drain.clone().await.unwrap();
-    drain.ttl(Duration::from_millis(20)).await.unwrap();
+    drain.ttl(LONG).await.unwrap();
+    // A drain with so short a TTL could end before the instance has seen it.
+    let shorten = db.put("@service:web#drain#a", "");
+    shorten.ttl(Duration::from_millis(20)).await.unwrap();
     until("it is back", async || {
         one.fence().is_some_and(|fence| fence.token > token)
     })
     .await;
     assert_eq!(states(&db).await, ["a serving"]);
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_second_drain_keeps_the_reason_and_never_shortens_the_first() {
+    const HOUR: Duration = Duration::from_secs(3_600);
+    let (db, _dir) = open().await;
+    let _one = register(&db, "a").await;
+    let drain = || db.registry().drain("web", "a").allow_last();
+    let mark = async || db.registry().states("web").await.unwrap().remove(0).mark.unwrap();
+    drain().reason("disk").ttl(HOUR * 2).await.unwrap();
+    let first = mark().await;
+    drain().reason("disk").ttl(HOUR).await.unwrap();
+    let second = mark().await;
+    assert_eq!((second.reason.as_str(), second.since), ("disk", first.since));
+    assert!(first.expires_at.is_some() && second.expires_at >= first.expires_at);
+    drain().reason("kernel").ttl(HOUR * 3).await.unwrap();
+    assert!(mark().await.expires_at > second.expires_at);
+
+    drain().await.unwrap();
+    drain().ttl(HOUR).await.unwrap();
+    let refused = drain().reason("x".repeat(1_024)).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::InvalidRequest);
+    let last = mark().await;
+    assert_eq!((last.reason.as_str(), last.expires_at), ("disk; kernel", None));
     db.shutdown().await.unwrap();
 }
 
@@ -317,7 +344,7 @@ async fn the_node_applies_a_drain_mark_at_the_renewal_of_a_client() {
     });
     let shown = root(url, "GET", "/services/web?states=true", "").await["instances"][0].take();
     assert_eq!((&shown["state"], &shown["value"]), (&json!("drained"), &value));
-    assert_eq!(shown["mark"]["reason"], "secret words");
+    assert_eq!(shown["mark"]["reason"], "disk; secret words");
     assert_eq!(root(url, "GET", "/services", "").await["services"], json!([]));
     assert_eq!(
         root(url, "GET", "/services?states=true", "").await["services"],
