@@ -135,6 +135,7 @@ def test_a_token_without_rights_to_states_registers_and_returns_from_an_expiry(t
             db.registry(ttl=TTL).register("web", "a", 1) as registration,
         ):
             first = registration.token
+            assert [(it.serving, it.failing, it.drained) for it in db.registry().summaries()] == [(1, None, None)]
             with pytest.raises(concord_kv.Error, match=r"forbidden.*@service:web#\*"):
                 registration.set_failing("no disk")
             with pytest.raises(concord_kv.Error, match="forbidden"):

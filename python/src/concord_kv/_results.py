@@ -125,6 +125,8 @@ class InstanceStatus:
 class ServiceSummary:
     """The numbers of the instances of a service.
 
+    A number is None if the caller sees no state of the service: it may not read them, or no instance keeps one.
+
     Attributes:
         instances: Those that are listed.
         drained: Those with a mark, also if they are still listed.
@@ -134,9 +136,9 @@ class ServiceSummary:
     service: str
     instances: int
     serving: int
-    failing: int
-    drained: int
-    absent: int
+    failing: int | None
+    drained: int | None
+    absent: int | None
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,8 +24,13 @@ impl Store {
     pub(super) async fn count_instances(&self) -> Items {
         let found = self.db.registry().summaries(MIXED).await?;
         let size = self.ids.len();
-        let counts = found.iter().map(|one| [one.serving, one.failing, one.drained]);
-        check(counts.eq([[size.div_ceil(3), (size + 1) / 3, size / 3]]), size)
+        let counts = found
+            .iter()
+            .map(|one| [Some(one.serving), one.failing, one.drained]);
+        check(
+            counts.eq([[size.div_ceil(3), (size + 1) / 3, size / 3].map(Some)]),
+            size,
+        )
     }
 
     pub(super) async fn count_services(&self) -> Items {

@@ -88,7 +88,7 @@ async def summaries(client: Client, prefix: str, level: str) -> Listing[ServiceS
     call = client.call(Request("GET", with_level(f"/services?{query}", level)))
     answer = await call.run()
     names = ("service", "instances", "serving", "failing", "drained", "absent")
-    found = (ServiceSummary(**{name: it[name] for name in names}) for it in answer["services"])
+    found = (ServiceSummary(**{name: it.get(name) for name in names}) for it in answer["services"])
     return Listing(found, call.response.required_revision(), call.response.age())
 
 

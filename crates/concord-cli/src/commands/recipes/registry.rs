@@ -15,7 +15,7 @@ use crate::args::{ClientArgs, RegistryCommand};
 use crate::commands::options::note_staleness;
 use crate::error::CliError;
 use crate::output::records::value_cell;
-use crate::output::{self, Out, cell, moment};
+use crate::output::{self, Out, cell, moment, note};
 use crate::session::Session;
 
 /// `concord registry ...`
@@ -133,8 +133,15 @@ fn print_summaries(out: &mut Out, summaries: &[ServiceSummary]) -> Result<(), Cl
         return out.body(&SummariesBody::new(summaries));
     }
     let rows = summaries.iter().map(|one| {
-        let counts = [one.serving, one.failing, one.drained, one.absent].map(|count| count.to_string());
+        let counts = [Some(one.serving), one.failing, one.drained, one.absent];
+        let counts = counts.map(|count| count.map_or_else(|| "?".to_owned(), |count| count.to_string()));
         [cell(&one.service)].into_iter().chain(counts).collect()
     });
-    out.table(&["SERVICE", "SERVING", "FAILING", "DRAINED", "ABSENT"], rows)
+    out.table(&["SERVICE", "SERVING", "FAILING", "DRAINED", "ABSENT"], rows)?;
+    if summaries.iter().any(|one| one.failing.is_none()) {
+        note(
+            "? is unknown: your token cannot read `@service:NAME#*`, or no instance of the service keeps a state",
+        );
+    }
+    Ok(())
 }

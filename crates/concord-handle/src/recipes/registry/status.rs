@@ -1,6 +1,6 @@
 //! All instances with their states, for operators. A lookup reads none of these keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use concord_core::ids::{LeaseId, Revision, Timestamp};
 use concord_core::options::ReadConsistency;
@@ -46,6 +46,9 @@ pub struct InstanceStatus {
 }
 
 /// The instances of a service, counted by their states: see [`Registry::summaries`].
+///
+/// A count is `None` if the caller sees no state and no mark of the service: it may not read them, or no instance keeps a
+/// state. All listed instances then count as serving.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServiceSummary {
@@ -56,11 +59,11 @@ pub struct ServiceSummary {
     /// The instances that are listed, and have no drain mark.
     pub serving: usize,
     /// The instances that fail, and have no drain mark.
-    pub failing: usize,
+    pub failing: Option<usize>,
     /// The instances that are drained, or still draining.
-    pub drained: usize,
+    pub drained: Option<usize>,
     /// The drain marks without an instance.
-    pub absent: usize,
+    pub absent: Option<usize>,
 }
 
 impl Registry {
@@ -112,7 +115,7 @@ impl Registry {
     }
 
     /// Counts the instances of the services whose names begin with `prefix`. Unlike [`Registry::services_named`], it also
-    /// returns the services of which no instance serves. States and marks that the caller may not read are not counted.
+    /// returns the services of which no instance serves. The states need `read` at `@service:NAME#*`.
     ///
     /// # Errors
     ///
@@ -159,6 +162,7 @@ impl Registry {
                 }
             }
         }
+        let with_states: BTreeSet<String> = services.keys().cloned().collect();
         let scan = self.scan_at(revision).prefix(home.root() + beginning);
         let records = scan.keys_only().listing().records();
         pin_mut!(records);
@@ -169,7 +173,10 @@ impl Registry {
         }
         let all = services.into_iter();
         Ok(all
-            .filter_map(|(name, census)| summary(name, census.counts()))
+            .filter_map(|(name, census)| {
+                let has_states = with_states.contains(&name);
+                summary(name, census.counts(), has_states)
+            })
             .collect())
     }
 
@@ -199,7 +206,7 @@ fn rest_of<'a>(record: &'a Record, prefix: &str) -> Option<&'a str> {
     record.key.as_str()?.strip_prefix(prefix)
 }
 
-fn summary(service: String, counts: Counts) -> Option<ServiceSummary> {
+fn summary(service: String, counts: Counts, has_states: bool) -> Option<ServiceSummary> {
     // Only processes that were removed or replaced still have keys.
     if counts == Counts::default() {
         return None;
@@ -215,9 +222,9 @@ fn summary(service: String, counts: Counts) -> Option<ServiceSummary> {
         service,
         instances: listed,
         serving,
-        failing,
-        drained,
-        absent,
+        failing: has_states.then_some(failing),
+        drained: has_states.then_some(drained),
+        absent: has_states.then_some(absent),
     })
 }
 

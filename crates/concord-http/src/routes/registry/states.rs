@@ -115,7 +115,8 @@ pub(crate) struct AnyInstancesBody {
     instances: Vec<AnyInstanceBody>,
 }
 
-/// A service and the numbers of its instances.
+/// A service and the numbers of its instances. `failing`, `drained` and `absent` are left out if the caller sees no state of
+/// the service: it may not read them, or no instance keeps one.
 #[derive(Debug, Serialize, ToSchema)]
 struct ServiceBody {
     /// The name of the service.
@@ -150,9 +151,9 @@ impl ServicesBody {
             service: one.service.clone(),
             instances: one.instances,
             serving: Some(one.serving),
-            failing: Some(one.failing),
-            drained: Some(one.drained),
-            absent: Some(one.absent),
+            failing: one.failing,
+            drained: one.drained,
+            absent: one.absent,
         };
         Self {
             services: services.iter().map(body).collect(),

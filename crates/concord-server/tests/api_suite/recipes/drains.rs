@@ -105,7 +105,10 @@ pub(crate) async fn a_failing_instance_stays_visible_and_replaces_nobody(db: &Co
     assert!(shown.since.is_some_and(|since| since.get() > 0));
     assert!(peer.registry().services().await.unwrap().is_empty());
     let summary = peer.registry().summaries("").await.unwrap().remove(0);
-    assert_eq!((summary.instances, summary.serving, summary.failing), (0, 0, 1));
+    assert_eq!(
+        (summary.instances, summary.serving, summary.failing),
+        (0, 0, Some(1))
+    );
 
     // It does not serve, so it is not the last one that does.
     peer.registry().drain("web", "a").await.unwrap();
@@ -207,7 +210,10 @@ async fn a_token_without_rights_for_states_registers_as_ever_and_cannot_be_drain
 
     new.registry().drain("web", "b").await.unwrap();
     let summary = old.registry().summaries("").await.unwrap().remove(0);
-    assert_eq!((summary.serving, summary.drained), (1, 0));
+    assert_eq!(summary.serving, 1);
+    assert_eq!([summary.failing, summary.drained, summary.absent], [None; 3]);
+    let summary = reader.registry().summaries("").await.unwrap().remove(0);
+    assert_eq!((summary.failing, summary.drained), (Some(0), Some(1)));
     plain.set_failing("sick").await.unwrap();
     assert_eq!(states(&db).await, ["b drained"]);
     plain.set_serving().await.unwrap();
