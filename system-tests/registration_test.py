@@ -294,10 +294,10 @@ def check_rotation(site):
     with site.undisturbed():
         site.run(site.block("token rotate").replace("--grace 10m", "--grace 2s"))
     with site.undisturbed():
-        site.run("concord token rotate web > token.new")
+        site.run("concord token rotate web-instance > token.new")
         # Without a grace, at least one renewal is refused in this time.
         time.sleep(TTL_S / 3 + 0.5)
-        site.run("mv token.new token")
+        site.run("mv token.new instance-token")
 
 
 def expect_no_requests(site, statuses, port, count):
