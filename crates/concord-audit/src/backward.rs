@@ -76,7 +76,8 @@ impl Backward {
         self.read_bytes = BACKWARD_BYTES_MAX.min(self.read_bytes * 2);
         self.begin -= size;
         self.file.seek(SeekFrom::Start(self.begin))?;
-        let mut more = Vec::new();
+        // Without room, `read_to_end` begins with 32 bytes, and needs eight system calls for the last line of a file.
+        let mut more = Vec::with_capacity(usize::try_from(size).unwrap_or_default() + self.buffer.len());
         (&self.file).take(size).read_to_end(&mut more)?;
         more.append(&mut self.buffer);
         self.buffer = more;

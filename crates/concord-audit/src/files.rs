@@ -24,6 +24,9 @@ const HEAD: &str = "head.json";
 const HEAD_NEW: &str = "head.json.new";
 pub(super) const LOCK: &str = "LOCK";
 
+/// One read of this size has a usual header. A search reads the header of every file.
+const HEADER_READ_BYTES: usize = 1 << 10;
+
 /// The recorded end of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
@@ -166,7 +169,8 @@ pub(super) fn read_header(path: &Path) -> io::Result<Option<HeaderLine>> {
 /// Reads the header of a file that was just opened.
 pub(super) fn header_of(file: &fs::File) -> io::Result<Option<HeaderLine>> {
     let mut line = Vec::new();
-    BufReader::new(file.take(AUDIT_LINE_BYTES_MAX)).read_until(b'\n', &mut line)?;
+    BufReader::with_capacity(HEADER_READ_BYTES, file.take(AUDIT_LINE_BYTES_MAX))
+        .read_until(b'\n', &mut line)?;
     let header = serde_json::from_slice::<HeaderLine>(&line).ok();
     Ok(header.filter(|header| header.kind == super::line::Kind::Header.name()))
 }

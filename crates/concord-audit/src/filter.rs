@@ -84,8 +84,12 @@ struct Seen {
     result: String,
     principal: Option<SeenPrincipal>,
     tenant: Option<String>,
-    #[serde(flatten)]
-    place: SeenPlace,
+    // The fields of a `SeenPlace`. With `flatten`, serde would first collect all other fields of every line.
+    key: Option<String>,
+    key_base64: Option<String>,
+    key_hash: Option<String>,
+    key_bytes: Option<u64>,
+    range: Option<SeenRange>,
     keys: Option<SeenKeys>,
     /// The part of the request that was denied.
     refused: Option<SeenPlace>,
@@ -132,7 +136,7 @@ struct SeenPlace {
     range: Option<SeenRange>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 struct SeenRange {
     start: Option<String>,
     start_base64: Option<String>,
@@ -256,7 +260,8 @@ impl Filter {
         if self.is_all() {
             return Match::Yes;
         }
-        let Ok(seen) = serde_json::from_slice::<Seen>(line) else {
+        // The parser does not check the encoding of the fields that it skips.
+        let Ok(Ok(seen)) = std::str::from_utf8(line).map(serde_json::from_str::<Seen>) else {
             return Match::Yes;
         };
         let Some(time) = Moment::parse(&seen.time) else {
@@ -302,7 +307,8 @@ impl Filter {
             (_, Some(prefix)) => (KeyRange::prefix(prefix.clone()), None),
         };
         let listed = seen.keys.iter().flat_map(|keys| &keys.first);
-        let places = std::iter::once(&seen.place).chain(&seen.refused).chain(listed);
+        let own = seen.place();
+        let places = std::iter::once(&own).chain(&seen.refused).chain(listed);
         let named = places.map(|place| place.is_in(&wanted, hash.as_ref().map(Hash::as_str)));
         let unlisted = seen
             .may_have_unlisted(&wanted)
@@ -317,6 +323,16 @@ impl Filter {
 }
 
 impl Seen {
+    fn place(&self) -> SeenPlace {
+        SeenPlace {
+            key: self.key.clone(),
+            key_base64: self.key_base64.clone(),
+            key_hash: self.key_hash.clone(),
+            key_bytes: self.key_bytes,
+            range: self.range.clone(),
+        }
+    }
+
     fn is_operation(&self, wanted: &str) -> bool {
         let has_deleted = self.metadata.as_ref().and_then(|facts| facts.deleted) > Some(0);
         is_named(&self.operation, wanted) || has_deleted && wanted == Action::Delete.name()
@@ -332,7 +348,7 @@ impl Seen {
 
     fn reads_range(&self) -> bool {
         let mut listed = self.keys.iter().flat_map(|keys| &keys.first);
-        is_read(&self.operation) && (self.place.range.is_some() || listed.any(|one| one.range.is_some()))
+        is_read(&self.operation) && (self.range.is_some() || listed.any(|one| one.range.is_some()))
     }
 
     /// Returns whether the request may concern a wanted key that the line does not name.

@@ -193,3 +193,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_damaged_line_is_selected_although_its_time_is_before_the_period() {
+    use crate::filter::Match;
+
+    let filter = Filter {
+        from: Some(MIDNIGHT),
+        ..Filter::default()
+    };
+    let found = |field: &[u8]| {
+        let start = br#"{"seq":1,"kind":"event","time":"2020-01-01T00:00:00.000000Z","#;
+        filter.matches(&[start.as_slice(), field, b"}".as_slice()].concat(), None)
+    };
+    assert_eq!(found(b"\"source\":\"a\""), Match::No);
+    assert_eq!(found(b"\"source\":\"\xff\""), Match::Yes);
+    assert_eq!(found(b"\"source\":\"a"), Match::Yes);
+    assert_eq!(found(b"\"key\":1"), Match::Yes);
+}
