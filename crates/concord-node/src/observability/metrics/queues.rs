@@ -69,16 +69,16 @@ impl Default for Queues {
     }
 }
 
-/// Returns the ids of the tenants that have keys of queues.
-pub fn tenants_with_queues(view: &ReadView) -> Vec<String> {
-    tenants_with(view, |id| {
+/// Returns the ids of the tenants that begin with `prefix` and have keys of queues.
+pub fn tenants_with_queues(view: &ReadView, prefix: &str) -> Vec<String> {
+    tenants_with(view, prefix, |id| {
         first(view, &KeyRange::prefix(queue::root(Some(id)))).is_some()
     })
 }
 
-/// Returns the ids of the tenants that pass a test.
-pub(super) fn tenants_with(view: &ReadView, test: impl Fn(&str) -> bool) -> Vec<String> {
-    let mut ids = Policy::of(view).tenant_ids("");
+/// Returns the ids of the tenants that begin with `prefix` and pass a test.
+pub(super) fn tenants_with(view: &ReadView, prefix: &str, test: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut ids = Policy::of(view).tenant_ids(prefix);
     ids.retain(|id| test(id));
     ids
 }
@@ -86,7 +86,7 @@ pub(super) fn tenants_with(view: &ReadView, test: impl Fn(&str) -> bool) -> Vec<
 impl Queues {
     /// Reads the queues, and judges them by this time.
     pub(crate) fn of(view: &ReadView, now: Timestamp) -> Self {
-        let (mut queues, tenants) = (Self::default(), tenants_with_queues(view));
+        let (mut queues, tenants) = (Self::default(), tenants_with_queues(view, ""));
         queues.has_evicted_results = view.contains_key(EVICTED.as_bytes())
             || first(view, &KeyRange::prefix(format!("{EVICTED}#"))).is_some();
         let (mut visits, mut schedules) = (0, 0);

@@ -38,7 +38,7 @@ impl Services {
                 .into_iter()
                 .any(|root| first(view, &KeyRange::prefix(root)).is_some())
         };
-        let tenants = tenants_with(view, has_keys);
+        let tenants = tenants_with(view, "", has_keys);
         let tenants = tenants.iter().map(|id| Some(id.as_str()));
         let mut visits = 0;
         let mut all = Vec::new();

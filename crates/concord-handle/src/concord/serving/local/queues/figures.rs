@@ -88,11 +88,9 @@ impl Figures<'_> {
         let (tenant, _) = split_name(prefix)?;
         let mut ranges = vec![(tenant.map(str::to_owned), range_of_prefix(prefix)?)];
         if tenant.is_none() {
-            for id in tenants_with_queues(self.view) {
-                if id.starts_with(prefix) {
-                    let range = KeyRange::prefix(queue::root(Some(&id)));
-                    ranges.push((Some(id), range));
-                }
+            for id in tenants_with_queues(self.view, prefix) {
+                let range = KeyRange::prefix(queue::root(Some(&id)));
+                ranges.push((Some(id), range));
             }
         }
         let Some(after) = after else { return Ok(ranges) };
