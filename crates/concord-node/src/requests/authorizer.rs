@@ -256,7 +256,7 @@ impl Authorizer {
     }
 
     /// Does the same as [`Authorizer::principal`], for a short time.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn identify(&self, caller: &Caller, view: &ReadView) -> Result<Identified<'_>, Error> {
         let shown = match caller {
             Caller::Embedder => return Ok(Identified::Fixed(&self.embedder)),
@@ -275,6 +275,7 @@ impl Authorizer {
     }
 
     /// Returns the principal of a caller with credentials.
+    #[inline]
     fn recognize(&self, shown: Shown<'_>, view: &ReadView) -> Result<Borrowed, Error> {
         let borrowed = match self.kept.get(shown, view.policy_revision()) {
             Some(borrowed) => borrowed,
@@ -290,6 +291,7 @@ impl Authorizer {
         Ok(borrowed)
     }
 
+    #[inline]
     fn has_expired(&self, principal: &Principal, view: &ReadView) -> bool {
         principal
             .expires_at()

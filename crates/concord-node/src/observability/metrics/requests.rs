@@ -81,6 +81,7 @@ impl Requests {
     }
 
     /// Counts a read that was answered without waiting.
+    #[inline]
     pub(crate) fn read(&self, consistency: ReadConsistency) {
         if let Some(counter) = self.shard().reads.get(level_of(consistency)) {
             counter.add(1);

@@ -66,6 +66,7 @@ impl TenantRequests {
     }
 
     /// Counts an answered request of a tenant.
+    #[inline]
     pub(crate) fn answered(&self, series: Series, error: Option<ErrorKind>) {
         let counts = self.counts.own_or(|| std::array::from_fn(|_| Default::default()));
         if let Some(count) = counts.get(series.0).and_then(|all| all.get(result_of(error))) {

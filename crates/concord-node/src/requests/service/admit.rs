@@ -85,7 +85,8 @@ impl Service {
         }
     }
 
-    #[inline]
+    // Always inlined, because each call would copy the principal within its result.
+    #[inline(always)]
     fn admit_read(
         &self,
         caller: &Caller,

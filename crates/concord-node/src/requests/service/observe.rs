@@ -290,6 +290,7 @@ impl Service {
         self.emit(kind, took, error);
     }
 
+    #[inline]
     fn count(&self, kind: Kind<'_>, took: Duration, error: Option<ErrorKind>) {
         match kind {
             Kind::Write(operation, _) | Kind::RestoreStep(operation) => {
@@ -303,6 +304,7 @@ impl Service {
         }
     }
 
+    #[inline]
     fn log_if_slow(&self, caller: &Caller, kind: Kind<'_>, took: Duration, error: Option<ErrorKind>) {
         let who = || self.who(caller);
         match kind {
@@ -316,6 +318,7 @@ impl Service {
         }
     }
 
+    #[inline]
     fn emit(&self, kind: Kind<'_>, duration: Duration, error: Option<ErrorKind>) {
         let result = error.map_or("ok", ErrorKind::code);
         match kind {
