@@ -273,8 +273,8 @@ async fn a_prefix_needs_a_setting_unless_it_is_optional() {
 #[tokio::test]
 async fn large_files_and_values_are_read_or_refused_with_little_memory() {
     let setup = Setup::new().await;
-    // The cap also counts the code, which is about 80 MiB larger without optimization.
-    let cap_kib = (256 + if cfg!(debug_assertions) { 80 } else { 0 }) << 10;
+    // The cap also counts the code, which is about 70 MiB larger without optimization.
+    let cap_kib = (256 + if cfg!(debug_assertions) { 70 } else { 0 }) << 10;
     let capped = |line: &str| {
         let script = format!("ulimit -v {cap_kib}; exec \"$0\" {line} --timeout 60s > /dev/null");
         let mut command = Command::new("sh");
