@@ -3,7 +3,7 @@
 //! Writes are counted in the replicated state when they are applied. Reads do not enter the log, so the node that
 //! serves them counts them. Each tenant has a bucket that holds the reads of one second and refills by this node's
 //! clock. A tenant that reads from several nodes therefore has this limit on each of them. A full bucket is forgotten
-//! once no [`Meter`] refers to it.
+//! once no `Meter` refers to it.
 
 mod bucket;
 pub(crate) mod shares;
