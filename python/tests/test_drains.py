@@ -148,3 +148,15 @@ def test_a_token_without_rights_to_states_registers_and_returns_from_an_expiry(t
             admin.delete("service:web#a")
             assert registration.ended(PATIENCE)
             relay.shutdown()
+
+
+def test_an_instance_that_a_quota_keeps_out_shows_that_cause_and_returns_by_itself(remote, node):
+    subprocess.run(["concord", "--endpoints", node.url, "tenant", "create", "shop", "--max-keys", "2"], check=True)
+    registry = remote.registry(ttl=TTL)
+    with registry.register("shop#web", "a", 1, failing="starts") as registration:
+        remote.put("shop:filler", 1)
+        with pytest.raises(concord_kv.Error, match="quota_exceeded"):
+            registration.set_serving()
+        assert [(it.state, "a quota" in it.cause) for it in registry.states("shop#web")] == [("failing", True)]
+        remote.delete("shop:filler")
+        wait_for(lambda: registry.instances("shop#web"))

@@ -11,6 +11,7 @@ mod http;
 mod late_copies;
 pub(crate) mod locks;
 pub(crate) mod rates;
+mod refused_states;
 pub(crate) mod registry;
 
 use std::time::Duration;

@@ -338,7 +338,21 @@ impl Entry {
             let Some(plan) = keys.plan(&snapshot, &intent) else {
                 return Err(self.forget(client, &keys, &snapshot).await);
             };
-            if let Some(renewed) = self.renew_with_plan(&keys, &snapshot, &plan, value).await? {
+            let renewed = match self.renew_with_plan(&keys, &snapshot, &plan, value).await {
+                Ok(renewed) => renewed,
+                Err(refusal) => {
+                    let Some(plan) = keys.plan_after(&refusal, &snapshot, &intent) else {
+                        return Err(refusal);
+                    };
+                    let renewed = self.renew_with_plan(&keys, &snapshot, &plan, value).await?;
+                    // A mere renewal has done what its client has asked for.
+                    if is_update && renewed.is_some() {
+                        return Err(refusal.after_write());
+                    }
+                    renewed
+                }
+            };
+            if let Some(renewed) = renewed {
                 return Ok(renewed);
             }
         }

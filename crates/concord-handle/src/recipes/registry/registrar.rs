@@ -20,7 +20,7 @@ use concord_query::service::{InstanceState, Phase};
 use parking_lot::Mutex;
 
 use super::end::{Change, End, until_lease_ends};
-use super::state::{ATTEMPTS_MAX, DrainMark, Intent, ProcessKeys, Snapshot, keeps_changing, shortened};
+use super::state::{ATTEMPTS_MAX, DrainMark, Intent, Plan, ProcessKeys, Snapshot, keeps_changing, shortened};
 use super::{Entry, REGISTER, Registry};
 use crate::concord::{Concord, IntoValue, Leased, carried, spans, ttl_millis};
 use crate::error::{Error, ErrorKind};
@@ -396,22 +396,47 @@ impl Registrar {
         let value = own.map_or_else(|| self.value.lock().clone(), |own| own.value.clone());
         self.has_listed |= own.is_some();
         let former_leases: Vec<LeaseId> = self.former_leases.iter().map(|former| former.id).collect();
-        let intent = Intent {
+        let failure = self.failure.clone();
+        let mut intent = Intent {
             value: &value,
             kept_bytes_max: SHOWN_VALUE_BYTES_MAX,
-            failure: self.failure.as_deref(),
+            failure: failure.as_deref(),
             keeps_cause: false,
             may_replace: !self.has_listed,
             former_leases: &former_leases,
         };
-        let mut plan = keys.plan(snapshot, &intent).ok_or_else(|| self.entry.removed())?;
+        let plan = keys.plan(snapshot, &intent).ok_or_else(|| self.entry.removed())?;
+        let had_open_write = self.has_open_write;
+        let refusal = match self.perform(lease, keys, snapshot, plan, &value).await {
+            Err(error) if !error.may_have_written() => error,
+            done => return done,
+        };
+        intent.kept_bytes_max = 0;
+        if let Some(plan) = keys.plan_after(&refusal, snapshot, &intent) {
+            self.has_open_write = had_open_write;
+            if !self.perform(lease, keys, snapshot, plan, &value).await? {
+                return Ok(false);
+            }
+        }
+        Err(refusal)
+    }
+
+    /// Returns `false` if a key has changed since the snapshot.
+    async fn perform(
+        &mut self,
+        lease: &Arc<OwnLease>,
+        keys: &ProcessKeys,
+        snapshot: &Snapshot,
+        mut plan: Plan,
+        value: &Value,
+    ) -> Result<bool, Error> {
         // An earlier write may still arrive. It fails once the state key has another revision.
         plan.writes_state |= self.has_open_write;
         let is_listed = plan.phase == Phase::Serving;
         let mut revision = snapshot.revision;
         if plan.writes() {
             let txn = keys
-                .transaction(&self.entry.concord, snapshot, &plan, &value)
+                .transaction(&self.entry.concord, snapshot, &plan, value)
                 .await?;
             // From here on, a deletion of the key can be this write.
             self.listing = None;

@@ -7,6 +7,8 @@
 //! The list key and the state key change in the same write. So a state that says `serving` beside a list key that is gone
 //! proves that another client has removed or replaced the instance.
 //!
+//! If the store refuses that write, a second one that needs no room keeps the state true: see [`ProcessKeys::plan_after`].
+//!
 //! Not here: when a step is due, and which errors a process outlasts (`registrar`, `hosted`).
 
 use base64::Engine as _;
@@ -32,6 +34,10 @@ pub(super) const FORMAT: u32 = 1;
 pub(super) const ATTEMPTS_MAX: usize = 16;
 /// An instance with a state key needs these permissions for that key, and for its key in the list.
 const KEEP_STATE: Permissions = Permissions::of(&[Permission::Read, Permission::Write, Permission::Delete]);
+
+/// Operators see this for a process that fails without a cause.
+const LISTING_REFUSED: &str =
+    "it is ready, but a quota, a full store or a unique index keeps it out of the list";
 
 /// The value of a state key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +67,11 @@ impl Stored {
 
     pub(super) fn phase(&self) -> Phase {
         Phase::named(self.state.as_bytes()).expect("only known states are read or made")
+    }
+
+    pub(super) fn shown_cause(&self) -> Option<String> {
+        let refusal = (self.phase() == Phase::Failing).then_some(LISTING_REFUSED);
+        self.cause.as_deref().or(refusal).map(shortened)
     }
 
     pub(super) fn value(&self) -> Option<Value> {
@@ -120,6 +131,18 @@ pub(super) struct Intent<'a> {
     pub(super) may_replace: bool,
     /// Earlier leases of the same process.
     pub(super) former_leases: &'a [LeaseId],
+}
+
+impl Intent<'_> {
+    const fn phase(&self, snapshot: &Snapshot) -> Phase {
+        if snapshot.mark.is_some() {
+            Phase::Drained
+        } else if self.failure.is_some() {
+            Phase::Failing
+        } else {
+            Phase::Serving
+        }
+    }
 }
 
 /// What happens to the key in the list.
@@ -214,13 +237,32 @@ impl ProcessKeys {
 
     /// Returns `None` if the process wants to be listed, but another one has the name and may keep it.
     pub(super) fn plan(&self, snapshot: &Snapshot, intent: &Intent<'_>) -> Option<Plan> {
-        let phase = if snapshot.mark.is_some() {
-            Phase::Drained
-        } else if intent.failure.is_some() {
-            Phase::Failing
-        } else {
-            Phase::Serving
+        self.plan_for(intent.phase(snapshot), snapshot, intent)
+    }
+
+    /// Returns the step that follows a refusal of [`ProcessKeys::plan`], if the stored state would otherwise be untrue.
+    ///
+    /// A process that is ready stays out of the list, and fails without a cause. Any other one leaves its cause empty.
+    pub(super) fn plan_after(
+        &self,
+        refusal: &Error,
+        snapshot: &Snapshot,
+        intent: &Intent<'_>,
+    ) -> Option<Plan> {
+        let (ErrorKind::QuotaExceeded | ErrorKind::UniqueViolation) = refusal.kind() else {
+            return None;
         };
+        let phase = match (snapshot.phase()?, intent.phase(snapshot)) {
+            // Only a new value was refused.
+            (Phase::Serving, Phase::Serving) => return None,
+            (_, Phase::Serving | Phase::Failing) => Phase::Failing,
+            (_, Phase::Drained) => Phase::Drained,
+        };
+        let failure = intent.failure.map(|_| "");
+        self.plan_for(phase, snapshot, &Intent { failure, ..*intent })
+    }
+
+    fn plan_for(&self, phase: Phase, snapshot: &Snapshot, intent: &Intent<'_>) -> Option<Plan> {
         let list_change = self.list_change(snapshot, intent, phase)?;
         let earlier = snapshot.stored.as_ref();
         let since = earlier.filter(|earlier| earlier.phase() == phase);

@@ -11,7 +11,7 @@ use futures::pin_mut;
 use futures::stream::TryStreamExt as _;
 
 use super::Registry;
-use super::state::{DrainMark, Stored, naming_keys, shortened};
+use super::state::{DrainMark, Stored, naming_keys};
 use crate::concord::Scan;
 use crate::concord::background::is_history_lost;
 use crate::error::Error;
@@ -37,7 +37,7 @@ pub struct InstanceStatus {
     pub token: Option<Revision>,
     /// When its process has last changed its state. `None` if it has no state key.
     pub since: Option<Timestamp>,
-    /// Why it fails. A drained instance can fail too.
+    /// Why it fails. A drained instance can fail too. It is empty if the store has had no room for it.
     pub cause: Option<String>,
     /// Its drain mark.
     pub mark: Option<DrainMark>,
@@ -265,7 +265,7 @@ impl<'a> Row<'a> {
             lease: leased.and_then(|record| record.lease),
             token: self.listed.map(|listed| listed.create_revision),
             since: stored.map(|stored| Timestamp::new(stored.since)),
-            cause: stored.and_then(|stored| stored.cause.as_deref()).map(shortened),
+            cause: stored.and_then(Stored::shown_cause),
             mark: self.mark.map(DrainMark::of),
             can_drain: stored.is_some(),
         })

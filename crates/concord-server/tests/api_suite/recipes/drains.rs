@@ -253,22 +253,6 @@ async fn the_one_watch_of_an_instance_needs_the_rights_for_both_keys() {
     db.shutdown().await.unwrap();
 }
 
-#[tokio::test]
-async fn a_failing_instance_leaves_the_list_although_the_quota_refuses_its_cause() {
-    let (db, _dir) = open().await;
-    db.tenants().create("acme").await.unwrap();
-    let registry = db.registry().ttl(LONG);
-    let one = registry.register("acme#web", "a", "address").await.unwrap();
-    let used = db.tenants().usage("acme").await.unwrap().storage_bytes;
-    db.tenants().update("acme").max_storage_bytes(used).await.unwrap();
-    let refused = one.set_failing(&"x".repeat(1_000)).await.unwrap_err();
-    assert_eq!(refused.kind(), ErrorKind::QuotaExceeded);
-    assert!(registry.instances("acme#web").await.unwrap().is_empty());
-    one.set_serving().await.unwrap();
-    assert_eq!(registry.instances("acme#web").await.unwrap().len(), 1);
-    db.shutdown().await.unwrap();
-}
-
 /// A remote handle has only a few watches of its own.
 #[tokio::test]
 async fn an_instance_notices_its_drain_mark_on_a_shared_watch() {

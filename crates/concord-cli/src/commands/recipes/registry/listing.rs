@@ -108,6 +108,8 @@ impl<'a> Listing<'a> {
             if was_registered && !must_leave && began.elapsed() > self.args.client.timeout {
                 self.noted = None;
             }
+            // It has left if only its cause was refused.
+            must_leave &= self.registrar.state() != Some(InstanceState::Failing);
             if must_leave {
                 self.note_failure("deregister", &error);
             } else if !was_registered {
