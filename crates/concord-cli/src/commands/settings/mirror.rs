@@ -16,6 +16,7 @@ use concord_value::PackedJson;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use super::file::Candidate;
 use super::follow::{Follower, Wake, reaches};
 use super::format::Format;
 use super::reload::{self, Reload};
@@ -356,24 +357,24 @@ impl Mirror<'_> {
         } = version;
         let path = &self.args.file;
         let failed = |error| CliError::io(format!("cannot replace {}", path.display()), error);
-        let Some(mut candidate) = file::candidate(path, content).map_err(failed)? else {
-            if self.problem.is_some() {
-                note(&format!("{} is current again", path.display()));
+        let mut candidate = file::candidate(path, content).map_err(failed)?;
+        // An earlier process may have ended between its file and its command, or may have had no validation.
+        let needs_command = candidate.is_some() || self.delivered.is_none();
+        if needs_command && let Some(validation) = &self.validation {
+            let file = candidate.as_mut().map_or(path.as_path(), Candidate::share);
+            if let Err(failure) = validation.run(file).await {
+                return Ok(Written::Refused(format!("for {name}, {failure}")));
             }
-            // An earlier process may have ended between its file and its command.
-            if self.delivered.is_none() {
-                self.changed.notify_one();
-            }
-            return Ok(self.note_current(*origin));
-        };
-        if let Some(validation) = &self.validation
-            && let Err(failure) = validation.run(candidate.share()).await
-        {
-            return Ok(Written::Refused(format!("for {name}, {failure}")));
         }
-        candidate.install().map_err(failed)?;
-        note(&format!("wrote {name} to {}", path.display()));
-        self.changed.notify_one();
+        if let Some(candidate) = candidate {
+            candidate.install().map_err(failed)?;
+            note(&format!("wrote {name} to {}", path.display()));
+        } else if self.problem.is_some() {
+            note(&format!("{} is current again", path.display()));
+        }
+        if needs_command {
+            self.changed.notify_one();
+        }
         Ok(self.note_current(*origin))
     }
 

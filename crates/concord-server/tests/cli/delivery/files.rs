@@ -147,6 +147,10 @@ async fn a_file_that_fails_its_validation_replaces_nothing() {
         );
         assert!(setup.read(file).contains("bad"));
         fs::remove_file(setup.path("reloads")).unwrap();
+
+        let unchanged = validated(&setup, &line, "grep -q good {}").output().unwrap();
+        assert_eq!(unchanged.status.code(), Some(4), "{unchanged:?}");
+        assert_eq!(setup.read("reloads"), "");
     }
 
     // The output ends only when the child of the shell has been killed too.
