@@ -213,7 +213,7 @@ impl<'a> Scan<'a> {
     pub(crate) async fn convert_tenant_rows<T>(
         &self,
         limit: usize,
-        convert: impl Fn(concord_core::record::RecordRef<'_>) -> T,
+        convert: impl FnMut(concord_core::record::RecordRef<'_>) -> T,
     ) -> Option<Result<Vec<T>, Error>> {
         if self.cursor.is_some() {
             return None;

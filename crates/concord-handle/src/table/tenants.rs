@@ -4,6 +4,7 @@
 //! stands in its place. Not here: which keys are rows (`concord_core::tenant_rows`), and the migration (`migrate/tenants.rs`).
 
 mod index;
+mod name;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use concord_core::tenant_rows::TenantRows;
 use serde::Serialize;
 
 pub use self::index::EnsureTenantIndex;
+pub use self::name::TenantName;
 pub use self::rows::RowsOfTenants;
 pub use self::watch::{TenantBatch, TenantEvent, TenantWatch, TenantWatcher};
 use super::{Row, Table, read_levels};
@@ -90,7 +92,7 @@ pub struct TenantTable<T> {
 #[non_exhaustive]
 pub struct TenantRow<T> {
     /// The id of the tenant.
-    pub tenant: String,
+    pub tenant: TenantName,
     /// The id of the row in the table of that tenant.
     pub id: String,
     /// The value.
@@ -108,9 +110,9 @@ pub struct TenantRow<T> {
 }
 
 impl<T> TenantRow<T> {
-    fn new(tenant: &str, row: Row<T>) -> Self {
+    fn new(tenant: TenantName, row: Row<T>) -> Self {
         Self {
-            tenant: tenant.to_owned(),
+            tenant,
             id: row.id,
             value: row.value,
             create_revision: row.create_revision,

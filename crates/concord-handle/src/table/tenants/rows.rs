@@ -12,7 +12,7 @@ use concord_core::view::LookupKeys;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use serde::de::DeserializeOwned;
 
-use super::{TenantRow, TenantTable, of_tenant_row, owner};
+use super::{TenantName, TenantRow, TenantTable, of_tenant_row, owner};
 use crate::concord::text_times::IndexTimes;
 use crate::concord::{IndexValue, Lookup, Operation, Page, Scan};
 use crate::error::Error;
@@ -77,9 +77,26 @@ impl<T, R> RowsOfTenants<'_, T, R> {
     }
 }
 
-impl<T: DeserializeOwned> TenantRow<T> {
-    fn read(rows: &TenantRows, times: Option<&IndexTimes>, record: &Record) -> Result<Self, Error> {
-        Self::of_key(rows, record.key.as_bytes(), |prefix| {
+/// Converts the records of one read to rows.
+struct Converter<'a> {
+    rows: &'a TenantRows,
+    last_tenant: Option<TenantName>,
+}
+
+impl<'a> Converter<'a> {
+    const fn new(rows: &'a TenantRows) -> Self {
+        Self {
+            rows,
+            last_tenant: None,
+        }
+    }
+
+    fn row<T: DeserializeOwned>(
+        &mut self,
+        times: Option<&IndexTimes>,
+        record: &Record,
+    ) -> Result<TenantRow<T>, Error> {
+        self.row_at(record.key.as_bytes(), |prefix| {
             times.map_or(Ok(()), |times| times.check(record))?;
             Row::read(prefix, record)
         })
@@ -87,14 +104,17 @@ impl<T: DeserializeOwned> TenantRow<T> {
 
     /// `read` gets the prefix of the tenant's table.
     #[inline]
-    fn of_key(
-        rows: &TenantRows,
+    fn row_at<T>(
+        &mut self,
         key: &[u8],
         read: impl FnOnce(&str) -> Result<Row<T>, Error>,
-    ) -> Result<Self, Error> {
-        let (tenant, prefix) = owner(rows, key)?;
+    ) -> Result<TenantRow<T>, Error> {
+        let (tenant, prefix) = owner(self.rows, key)?;
         match read(prefix) {
-            Ok(row) => Ok(Self::new(tenant, row)),
+            Ok(row) => Ok(TenantRow::new(
+                TenantName::after(&mut self.last_tenant, tenant),
+                row,
+            )),
             Err(error) => Err(of_tenant_row(error, key)),
         }
     }
@@ -132,8 +152,9 @@ macro_rules! reads {
                 let mut pages = pin!($pages(self.limit.into_iter().fold(self.read, $read::limit)));
                 let first = pages.next().await.expect("a read has a first page");
                 let (page, times) = first.map_err(|error| RowCursor::explained(error, &self.rows.to_string()))?;
+                let mut converter = Converter::new(self.rows);
                 Ok(RowPage {
-                    rows: page.records.iter().map(|record| TenantRow::read(self.rows, times.as_ref(), record)).collect(),
+                    rows: page.records.iter().map(|record| converter.row(times.as_ref(), record)).collect(),
                     cursor: page.cursor.map(RowCursor::of_read),
                     revision: page.revision,
                 })
@@ -148,10 +169,11 @@ macro_rules! reads {
                 let limit = self.limit.unwrap_or(usize::MAX);
                 let mut pages = pin!($pages(self.read.limit(limit.clamp(1, SCAN_PAGE_DEFAULT))));
                 let mut listed = Listed { rows: Vec::new(), revision: Revision::EMPTY };
+                let mut converter = Converter::new(self.rows);
                 while let Some((page, times)) = pages.try_next().await? {
                     listed.revision = page.revision;
                     let records = page.records.iter().take(limit - listed.rows.len());
-                    listed.rows.extend(records.map(|record| TenantRow::read(self.rows, times.as_ref(), record)));
+                    listed.rows.extend(records.map(|record| converter.row(times.as_ref(), record)));
                     if listed.rows.len() == limit {
                         break;
                     }
@@ -162,13 +184,13 @@ macro_rules! reads {
             /// Returns a stream of the rows, which holds one page in memory. It continues after the error of a row, and ends
             /// after that of a page.
             pub fn stream(self) -> impl Stream<Item = Result<TenantRow<T>, Error>> + Send + use<'a, T> {
-                let rows = self.rows;
+                let mut converter = Converter::new(self.rows);
                 let limit = self.limit.unwrap_or(usize::MAX);
                 let pages = $pages(self.read.limit(limit.clamp(1, SCAN_PAGE_DEFAULT))).boxed();
                 let records = pages.map_ok(|(page, times)| with_times(page.records, times)).try_flatten();
                 records.take(limit).map(move |found| {
                     let (record, times) = found?;
-                    TenantRow::read(rows, times.as_ref(), &record)
+                    converter.row(times.as_ref(), &record)
                 })
             }
         }
@@ -189,12 +211,12 @@ impl<'a, T: DeserializeOwned + Send + 'a> IntoFuture for RowsOfTenants<'a, T, Sc
         Operation::waiting(async move {
             #[cfg(feature = "embedded")]
             {
-                let rows = self.rows;
-                let reading =
-                    self.read
-                        .convert_tenant_rows(self.limit.unwrap_or(usize::MAX), move |record| {
-                            TenantRow::of_key(rows, record.key(), |prefix| Row::of_view(prefix, record))
-                        });
+                let mut converter = Converter::new(self.rows);
+                let reading = self
+                    .read
+                    .convert_tenant_rows(self.limit.unwrap_or(usize::MAX), move |record| {
+                        converter.row_at(record.key(), |prefix| Row::of_view(prefix, record))
+                    });
                 if let Some(converted) = reading.await {
                     return converted;
                 }

@@ -62,7 +62,7 @@ impl Local {
         plan: ReadPlan,
         rows: &TenantRows,
         limit: usize,
-        convert: impl Fn(RecordRef<'_>) -> T,
+        mut convert: impl FnMut(RecordRef<'_>) -> T,
     ) -> Result<Vec<T>, Error> {
         let all = KeyRange::all();
         let seen = self.view(&all, |range| Read::Scan(range), &plan).await?;
