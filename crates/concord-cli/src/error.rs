@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::escape::{shown, shown_in_lines};
 use concord_kv::config::ConfigError;
-use concord_kv::error::{Detail, OpenErrorKind};
+use concord_kv::error::OpenErrorKind;
 use concord_kv::{Error, OpenError};
 use concord_remote::http::ClientError;
 
@@ -141,7 +141,7 @@ impl CliError {
             Self::Client(error) => error.code(),
             Self::Config(_) => "invalid_config",
             Self::Open(error) => open_code(error.kind()),
-            Self::Node(error) => fact(error, CLIENT).unwrap_or(error.code()),
+            Self::Node(error) => error.text(CLIENT).unwrap_or(error.code()),
             Self::Usage(_) => "usage",
             Self::Request { code, .. } => code,
             Self::Io { .. } => "io",
@@ -156,7 +156,7 @@ impl CliError {
     fn details(&self) -> Value {
         match self {
             Self::Client(error) => error.details().clone(),
-            Self::Node(error) if fact(error, CLIENT).is_none() => {
+            Self::Node(error) if error.text(CLIENT).is_none() => {
                 concord_http::json::details_of(error.clone())
             }
             Self::Stopped { error, .. } => error.details(),
@@ -226,14 +226,6 @@ impl fmt::Display for CliError {
 
 /// The detail with the code of a failure that no node has reported, such as `unreachable`.
 const CLIENT: &str = "client";
-
-/// Returns a detail of an error that is text.
-pub(crate) fn fact<'a>(error: &'a Error, name: &str) -> Option<&'a str> {
-    match error.details().find(|(found, _)| *found == name)? {
-        (_, Detail::Text(text)) => Some(text),
-        _ => None,
-    }
-}
 
 fn open_code(kind: OpenErrorKind) -> &'static str {
     match kind {

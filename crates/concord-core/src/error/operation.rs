@@ -133,6 +133,14 @@ impl Error {
         })
     }
 
+    /// Returns the fact with this name, if it is text.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        self.details().find_map(|(found, detail)| match detail {
+            Detail::Text(text) if found == name => Some(text.as_str()),
+            Detail::Number(_) | Detail::Text(_) => None,
+        })
+    }
+
     /// Returns whether the request was rejected because the store has reached the limit of its size.
     pub fn is_store_full(&self) -> bool {
         let quota = Detail::Text(Quota::StoreBytes.to_string());

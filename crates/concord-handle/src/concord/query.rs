@@ -28,7 +28,7 @@ use super::text_times::TimedSteps;
 use super::write::{Write, WriteKind};
 use super::{Concord, call};
 use crate::answer::Answer;
-use crate::error::{Detail, Error, ErrorKind};
+use crate::error::{Error, ErrorKind};
 use crate::limits;
 use crate::shape::RowType;
 use concord_core::options::ReadPlan;
@@ -523,8 +523,5 @@ fn copy(bytes: impl AsRef<[u8]>) -> Bytes {
 
 /// Returns the cursor of a query that has stopped before it found a record.
 fn cursor_in(error: &Error) -> Option<QueryCursor> {
-    match error.details().find(|(name, _)| *name == "cursor")? {
-        (_, Detail::Text(cursor)) => cursor.parse().ok(),
-        _ => None,
-    }
+    error.text("cursor")?.parse().ok()
 }

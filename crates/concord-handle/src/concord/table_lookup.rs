@@ -63,7 +63,11 @@ impl PageRequest {
                 };
                 Operation::ready(checked.map(|()| (page, times)))
             }
-            Err(error) if error.kind() == ErrorKind::Unsupported => {
+            // An older node has no index for all tenants, and could not tell that another index omits some.
+            Err(error)
+                if error.kind() == ErrorKind::Unsupported
+                    && !matches!(self.request.keys, LookupKeys::Tenants(_)) =>
+            {
                 Operation::waiting(self.send_to_older_node(concord, plan))
             }
             Err(error) => Operation::ready(Err(error)),

@@ -6,6 +6,7 @@ use concord_core::ids::Revision;
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_core::record::Record;
 use futures::TryStreamExt as _;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Id, KeyedRow, KeyedRows, Row, RowCursor, Rows};
@@ -23,7 +24,7 @@ pub struct Listed<R> {
 }
 
 /// One page of rows.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct RowPage<R> {
     /// The rows, in order.

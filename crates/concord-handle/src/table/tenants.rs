@@ -78,7 +78,8 @@ impl Concord {
 /// A row is a key with a valid tenant id before its first `:`, and then the prefix. The tenant need not exist. A caller gets only
 /// the rows that it may read, so the token of a tenant sees those of that tenant.
 ///
-/// The error of a single row has the details `tenant`, and `row` with its key.
+/// The error of a single row has the details `tenant` and `row`, which is its key. That of a read or a watch also has `id`.
+/// [`Error::text`] returns them.
 pub struct TenantTable<T> {
     pub(super) concord: Concord,
     prefix: Arc<str>,
@@ -168,10 +169,11 @@ pub(super) fn owner<'k>(rows: &TenantRows, key: &'k [u8]) -> Result<(&'k str, &'
 
 /// Adds the tenant and the key to the error of a row.
 #[cold]
-pub(super) fn of_tenant_row(error: Error, key: &[u8]) -> Error {
+pub(super) fn of_tenant_row(error: Error, rows: &TenantRows, key: &[u8]) -> Error {
     let tenant = String::from_utf8_lossy(namespace_of(key)).into_owned();
     let row = String::from_utf8_lossy(key).into_owned();
-    error.with("tenant", tenant).with("row", row)
+    let id = String::from_utf8_lossy(rows.split(key).map_or(key, |(_, id)| id)).into_owned();
+    error.with("tenant", tenant).with("id", id).with("row", row)
 }
 
 impl<T> Clone for TenantTable<T> {

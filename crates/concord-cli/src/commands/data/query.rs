@@ -12,7 +12,7 @@ use serde_json::json;
 use super::prefix::check_destructive;
 use crate::args::QueryArgs;
 use crate::commands::options::{self, Given as _, once};
-use crate::error::{CliError, fact};
+use crate::error::CliError;
 use crate::output::records::Listing;
 use crate::output::{Out, cell};
 use crate::session::Session;
@@ -82,7 +82,7 @@ async fn count(db: &Concord, out: &mut Out, args: &QueryArgs) -> Result<(), CliE
 
 /// A request that has scanned its maximum without finding a record fails with a cursor. Returns it if all pages are wanted.
 fn go_on(out: &mut Out, error: Error, all: bool, cursor: Option<&str>) -> Result<Option<String>, CliError> {
-    match fact(&error, "stopped").and(fact(&error, "cursor")) {
+    match error.text("stopped").and(error.text("cursor")) {
         Some(next) if all && cursor != Some(next) => return Ok(Some(next.to_owned())),
         // The JSON form of the error contains the cursor.
         Some(next) if !out.is_json() => out.hint(&format!("more: --cursor {next}"))?,

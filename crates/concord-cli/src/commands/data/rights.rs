@@ -6,7 +6,7 @@ use concord_kv::access::{Permission, Permissions};
 use concord_kv::{Concord, Error, ErrorKind};
 
 use super::rate::Retry;
-use crate::error::{CliError, fact};
+use crate::error::CliError;
 use crate::escape::shown;
 use crate::output::note;
 
@@ -101,7 +101,7 @@ async fn may_watch_all(db: &Concord, prefix: &str, retry: Retry) -> Result<bool,
 
 /// Any other overload can come before the authorization. Only its text identifies the limit of the node.
 fn is_limit_of_watches(error: &Error) -> bool {
-    let is_of_tenant = fact(error, "quota") == Some("watches of this tenant");
+    let is_of_tenant = error.text("quota") == Some("watches of this tenant");
     let is_of_node = error.message().contains("watches are open on this node");
     error.kind() == ErrorKind::Overloaded && (is_of_tenant || is_of_node)
 }

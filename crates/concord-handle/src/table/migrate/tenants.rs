@@ -49,9 +49,7 @@ impl MigratedTenants {
 }
 
 fn is_of_tenant(error: &Error, tenant: &str) -> bool {
-    error
-        .details()
-        .any(|(name, detail)| name == "tenant" && detail.to_string() == tenant)
+    error.text("tenant") == Some(tenant)
 }
 
 impl<T: Serialize + DeserializeOwned> TenantTable<T> {

@@ -55,7 +55,7 @@ impl<T: DeserializeOwned> TenantTable<T> {
 /// A read of the rows of all tenants, at one revision. `R` is the read of the handle that finds them.
 ///
 /// When awaited, it returns a result for each row: a record that does not fit `T` gives `invalid_value`, with the details
-/// `tenant` and `row`. All rows are in memory at once, so use `page` or `stream` for a large table.
+/// `tenant`, `id` and `row`. All rows are in memory at once, so use `page` or `stream` for a large table.
 #[must_use = "nothing happens until it is awaited"]
 pub struct RowsOfTenants<'a, T, R> {
     rows: &'a TenantRows,
@@ -115,7 +115,7 @@ impl<'a> Converter<'a> {
                 TenantName::after(&mut self.last_tenant, tenant),
                 row,
             )),
-            Err(error) => Err(of_tenant_row(error, key)),
+            Err(error) => Err(of_tenant_row(error, self.rows, key)),
         }
     }
 }

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::Config;
+use crate::tests::link::remote_without;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Route {
@@ -140,6 +141,9 @@ async fn one_index_serves_all_tenants_and_each_of_them() {
         ErrorKind::NotFound,
         "of-b",
     );
+    let of_older_node = remote_without(&db, 42).tenant_table::<Route>("route:").unwrap();
+    let refused = of_older_node.lookup("of-b").await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Unsupported);
     db.shutdown().await.unwrap();
 }
 
@@ -149,8 +153,12 @@ async fn row_that_does_not_fit_has_its_error_in_a_lookup_of_all_tenants() {
     routes.ensure_typed_index("host", "$.host").await.unwrap();
     db.put_doc("a:route:1", &json!({"host": 7})).await.unwrap();
     let rows = routes.lookup("host").await.unwrap();
-    assert_eq!(detail(rows[0].as_ref().unwrap_err(), "tenant"), "a");
+    let error = rows[0].as_ref().unwrap_err();
+    assert_eq!((error.text("tenant"), error.text("id")), (Some("a"), Some("1")));
     assert_eq!(rows[1].as_ref().unwrap().tenant, "b");
+    assert_eq!(json!(rows[1].as_ref().unwrap())["tenant"], "b");
+    let page = routes.tenant("b").unwrap().list().page().await.unwrap();
+    assert_eq!(json!(page)["rows"][0]["value"]["host"], "x");
     db.shutdown().await.unwrap();
 }
 

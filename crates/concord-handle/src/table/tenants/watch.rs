@@ -122,7 +122,7 @@ pub struct TenantBatch<T> {
     /// The revision of all events.
     pub revision: Revision,
     /// The events, or none in a progress notification. A record that does not fit `T` gives `invalid_value`, with the details
-    /// `tenant` and `row`.
+    /// `tenant`, `id` and `row`.
     pub events: Vec<Result<TenantEvent<T>, Error>>,
     /// Where to continue after this batch, with [`TenantWatch::after`].
     pub position: Position,
@@ -176,7 +176,7 @@ impl<T: DeserializeOwned> TenantWatcher<T> {
         let of_rows = numbered.filter(|(_, event)| self.rows.contains(event.key.as_bytes()));
         let events = of_rows.map(|(number, event)| {
             let typed = self.event(event, batch.position_after(number));
-            typed.map_err(|error| of_tenant_row(error, event.key.as_bytes()))
+            typed.map_err(|error| of_tenant_row(error, &self.rows, event.key.as_bytes()))
         });
         TenantBatch {
             revision: batch.revision,

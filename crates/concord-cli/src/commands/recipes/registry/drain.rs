@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::args::DrainArgs;
 use crate::commands::options;
-use crate::error::{CliError, fact};
+use crate::error::CliError;
 use crate::output::Out;
 
 pub(super) async fn drain(db: &Concord, out: &mut Out, args: &DrainArgs) -> Result<(), CliError> {
@@ -36,7 +36,7 @@ pub(super) async fn drain(db: &Concord, out: &mut Out, args: &DrainArgs) -> Resu
 }
 
 fn with_option(error: Error) -> CliError {
-    if fact(&error, "reason") != Some("last_instance") {
+    if error.text("reason") != Some("last_instance") {
         return error.into();
     }
     CliError::Stopped {
