@@ -93,7 +93,7 @@ fn explained(advice: &str, error: &io::Error) -> io::Error {
 }
 
 /// Follows symbolic links, also to a file that does not exist yet.
-fn target_of(path: &Path) -> io::Result<PathBuf> {
+pub(super) fn target_of(path: &Path) -> io::Result<PathBuf> {
     let mut path = path.to_owned();
     for _ in 0..=LINKS_MAX {
         let Ok(target) = fs::read_link(&path) else {

@@ -16,7 +16,6 @@ use concord_value::PackedJson;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::file::Candidate;
 use super::follow::{Follower, Wake, reaches};
 use super::format::Format;
 use super::reload::{self, Reload};
@@ -361,8 +360,13 @@ impl Mirror<'_> {
         // An earlier process may have ended between its file and its command, or may have had no validation.
         let needs_command = candidate.is_some() || self.delivered.is_none();
         if needs_command && let Some(validation) = &self.validation {
-            let file = candidate.as_mut().map_or(path.as_path(), Candidate::share);
-            if let Err(failure) = validation.run(file).await {
+            let checked = match &mut candidate {
+                Some(candidate) => candidate.share().to_owned(),
+                None => file::target_of(path)
+                    .and_then(std::path::absolute)
+                    .map_err(failed)?,
+            };
+            if let Err(failure) = validation.run(&checked).await {
                 return Ok(Written::Refused(format!("for {name}, {failure}")));
             }
         }

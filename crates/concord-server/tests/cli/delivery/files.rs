@@ -151,6 +151,12 @@ async fn a_file_that_fails_its_validation_replaces_nothing() {
         let unchanged = validated(&setup, &line, "grep -q good {}").output().unwrap();
         assert_eq!(unchanged.status.code(), Some(4), "{unchanged:?}");
         assert_eq!(setup.read("reloads"), "");
+        // Some programs take a relative path from a folder of their own.
+        let elsewhere = validated(&setup, &line, r#"sh -c 'cd / && grep -q bad "$0"' {}"#)
+            .output()
+            .unwrap();
+        assert!(elsewhere.status.success(), "{elsewhere:?}");
+        fs::remove_file(setup.path("reloads")).unwrap();
     }
 
     // The output ends only when the child of the shell has been killed too.
