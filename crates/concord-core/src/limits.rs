@@ -118,7 +118,7 @@ pub(crate) const WRITE_ID_SMALL_REPLY_BYTES: usize = 64;
 /// The keys by which workers of queues may exceed the quota of a tenant.
 pub(crate) const WORKER_RESERVE_KEYS: u64 = 128;
 
-/// The same in bytes.
+/// The same in bytes. The states of instances share it.
 pub(crate) const WORKER_RESERVE_BYTES: u64 = 64 << 10;
 
 /// The longest message of an error, and the longest text among its facts. A longer one loses its middle.

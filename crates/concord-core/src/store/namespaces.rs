@@ -18,6 +18,7 @@ use crate::limits::{
 use crate::namespace::{NamespaceCell, NamespaceEdit, is_namespace};
 use crate::record::RecordRef;
 use crate::reply::{InvalidRequestReason, Quota, Rejection};
+use crate::tenant_rows::is_key_of_recipe;
 use crate::version::MachineVersion;
 use crate::view::ChangeKind;
 
@@ -27,8 +28,10 @@ struct Delta {
     keys: i64,
     bytes: i64,
     writes: bool,
-    /// Whether it writes a key that is not that of a worker.
+    /// Whether it writes a key that is neither that of a worker, nor the existing state of an instance.
     writes_data: bool,
+    /// Whether it writes such a state.
+    writes_state: bool,
 }
 
 /// Returns whether a key is that of a queue's worker: `#worker#` and the id of its lease end it.
@@ -42,7 +45,11 @@ fn is_worker(key: &[u8], lease: Option<LeaseId>) -> bool {
 impl Delta {
     /// `after` has the size of the new value, and its lease.
     fn add(&mut self, key: &[u8], before: Option<usize>, after: Option<(usize, Option<LeaseId>)>) {
-        self.writes_data |= after.is_some_and(|(_, lease)| !is_worker(key, lease));
+        if let Some((_, lease)) = after {
+            let is_state = before.is_some() && lease.is_some() && is_key_of_recipe(key, "@service");
+            self.writes_state |= is_state;
+            self.writes_data |= !is_state && !is_worker(key, lease);
+        }
         let after = after.map(|(value_bytes, _)| value_bytes);
         let size = |value: Option<usize>| value.map_or(0, |value| signed(key.len().saturating_add(value)));
         self.keys = self
@@ -103,7 +110,12 @@ impl Store {
             return Err(Rejection::NamespaceEmptying);
         }
         // The jobs of a tenant can fill its quota, and only a worker makes room again.
-        let has_reserve = !delta.writes_data && self.state.version.version >= MachineVersion::EIGHTH;
+        // An instance that leaves the list moves its value and its cause into its state.
+        let since = match delta.writes_state {
+            true => MachineVersion::TWELFTH,
+            false => MachineVersion::EIGHTH,
+        };
+        let has_reserve = !delta.writes_data && self.state.version.version >= since;
         let is_over = |limit: Option<u64>, reserve: u64, held: u64, grown: i64| {
             let most = |limit: u64| limit.saturating_add(if has_reserve { reserve } else { 0 });
             limit.filter(|limit| grown > 0 && held.saturating_add_signed(grown) > most(*limit))

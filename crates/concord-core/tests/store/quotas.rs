@@ -67,6 +67,34 @@ fn put_many(pairs: &[(&str, &str)]) -> Command {
     }
 }
 
+#[test]
+fn the_existing_state_of_an_instance_has_a_bounded_reserve_from_version_12_on() {
+    const STATE: &str = "a:@service:web#state#one#0000000000000001";
+    let (lease, ttl) = (LeaseId::new(1), Millis::new(600_000));
+    let put = |name: &str, bytes: usize| Command::Put {
+        key: key(name),
+        value: Value::text("x".repeat(bytes)).into(),
+        lifetime: Lifetime::Lease(lease),
+        condition: None,
+        return_previous: false,
+    };
+    let full = || exceeded(Quota::NamespaceBytes, 1);
+    let mut log = Log::new();
+    log.bytes(vec![Store::raise(MachineVersion::ELEVENTH).unwrap()]);
+    log.run(Command::LeaseGrant { lease, ttl }).into_result().unwrap();
+    for name in [STATE, "a:service:web#one"] {
+        log.run(put(name, 0)).into_result().unwrap();
+    }
+    limit(&mut log, "a", storage(1));
+    assert_eq!(log.run(put(STATE, 1_000)), full());
+
+    log.bytes(vec![Store::raise(MachineVersion::TWELFTH).unwrap()]);
+    log.run(put(STATE, 1_000)).into_result().unwrap();
+    assert_eq!(log.run(put(STATE, 70_000)), full());
+    assert_eq!(log.run(put("a:service:web#one", 1)), full());
+    assert_eq!(log.run(put(&STATE.replace("one", "two"), 0)), full());
+}
+
 fn of_tenant(tenant: &'static str, request: impl Into<Request>) -> Request {
     let guard = Guard {
         policy_revision: 1,
