@@ -155,8 +155,17 @@ def test_an_instance_that_a_quota_keeps_out_shows_that_cause_and_returns_by_itse
     registry = remote.registry(ttl=TTL)
     with registry.register("shop#web", "a", 1, failing="starts") as registration:
         remote.put("shop:filler", 1)
-        with pytest.raises(concord_kv.Error, match="quota_exceeded"):
-            registration.set_serving()
-        assert [(it.state, "a quota" in it.cause) for it in registry.states("shop#web")] == [("failing", True)]
+        registration.set_serving()
+        assert registration.state == "failing" and "a quota" in registry.states("shop#web")[0].cause
+        registration.set_failing("no disk")
+        assert registry.states("shop#web")[0].cause == "no disk"
+        registration.set_serving()
+        assert not registration.ended(TTL * 1.5)
+        registration.check()
         remote.delete("shop:filler")
         wait_for(lambda: registry.instances("shop#web"))
+
+
+def test_an_instance_whose_names_are_too_long_for_a_state_key_registers_without_one(remote):
+    with remote.registry().register("s" * 512, "i" * 490, 1):
+        assert [it.can_drain for it in remote.registry().states("s" * 512)] == [False]

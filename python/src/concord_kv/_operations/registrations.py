@@ -139,11 +139,12 @@ class Registrar:
             pattern = services.key_prefix(self.service, "@service:")
             remedy = f"it needs read, write and delete at `{pattern}*`, and a node of this release"
             raise Error("forbidden", f"{self.name} has registered without a state: {remedy}")
-        if cause is None or self._failure is None:
+        is_new = (cause is None) != (self._failure is None)
+        if is_new:
             self._failure = _sendable(cause)
         entry = self.check()
         wanted = self._wanted()
-        if not (entry.state == wanted["state"] and entry.is_confirmed):
+        if is_new or entry.state != wanted["state"] or not entry.is_confirmed:
             await self._change(entry, wanted)
 
     async def ended(self, timeout: float) -> bool:
@@ -175,8 +176,9 @@ class Registrar:
         try:
             return await self._put(entry, self._wanted())
         except Error as error:
-            # The token has no rights to states, or the node does not know the field. Neither has written anything.
-            if error.code not in ("forbidden", "invalid_request") or self._failure is not None:
+            # The token has no rights to states, the node does not know the field, or the names are too long for a state
+            # key. None of these has written anything.
+            if error.code not in ("forbidden", "invalid_request", "invalid_key") or self._failure is not None:
                 raise
         self._has_state = False
         return await self._put(entry, {})

@@ -55,7 +55,7 @@ impl Concord {
             .await
     }
 
-    /// Repeats a read while the rate refuses it, and the pause ends before the deadline.
+    /// Repeats a read, or a write with conditions, while the rate refuses it, and the pause ends before the deadline.
     pub(crate) async fn read_within_rate_until<T, F>(
         &self,
         deadline: Instant,

@@ -7,6 +7,7 @@ use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::Value;
 use concord_node::rates::{counted_once, uncounted};
 use concord_query::service::{InstanceState, Phase};
+use tokio::time::Instant;
 
 use super::state::{ATTEMPTS_MAX, Intent, ListChange, Plan, ProcessKeys, Snapshot, keeps_changing};
 use super::{Entry, Registry};
@@ -120,7 +121,9 @@ impl Registry {
         };
         let register = async {
             let any_lease = request.lease.unwrap_or(LeaseId::new(0));
-            entry.check_state_rights(&entry.process_keys(any_lease)?).await?;
+            entry
+                .check_state_rights(&entry.process_keys(any_lease)?, Instant::now())
+                .await?;
             let (lease, outcome) = match request.lease {
                 None => entry.register_with_new_lease(&intent).await?,
                 Some(id) => {
@@ -344,12 +347,8 @@ impl Entry {
                     let Some(plan) = keys.plan_after(&refusal, &snapshot, &intent) else {
                         return Err(refusal);
                     };
-                    let renewed = self.renew_with_plan(&keys, &snapshot, &plan, value).await?;
-                    // A mere renewal has done what its client has asked for.
-                    if is_update && renewed.is_some() {
-                        return Err(refusal.after_write());
-                    }
-                    renewed
+                    // The state key now has all that a later renewal needs to list the instance.
+                    self.renew_with_plan(&keys, &snapshot, &plan, value).await?
                 }
             };
             if let Some(renewed) = renewed {

@@ -8,7 +8,8 @@
 //! A process with the rights for it keeps a state key, and takes the steps of `state`. Any other one has only its key in the
 //! list: it ignores marks, and revokes its lease while it fails.
 //!
-//! Every step can be cancelled, and can be repeated after an error.
+//! Every step can be cancelled, and can be repeated after an error. Each of its requests waits for the rate of a tenant. If a
+//! refusal began the step again, a fleet would spend the whole rate on first requests.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::Value;
 use concord_query::service::{InstanceState, Phase};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::end::{Change, End, until_lease_ends};
 use super::state::{ATTEMPTS_MAX, DrainMark, Intent, Plan, ProcessKeys, Snapshot, keeps_changing, shortened};
@@ -346,21 +348,35 @@ impl Registrar {
             return error;
         }
         // The instance must leave the list, even if its state cannot be written. Without renewals, it does so in any case.
-        let is_marked = self.seen.as_ref().is_some_and(|seen| seen.mark.is_some());
-        if self.may_be_listed && (self.failure.is_some() || is_marked) {
+        if self.must_leave() {
             // The next step repeats a revocation that fails, or deletes the key.
             drop(self.unlist().await);
         }
         error
     }
 
+    fn must_leave(&self) -> bool {
+        let is_marked = self.seen.as_ref().is_some_and(|seen| seen.mark.is_some());
+        self.may_be_listed && (self.failure.is_some() || is_marked)
+    }
+
+    /// Returns until when the next request may wait for the rate. An instance that must leave revokes its lease instead.
+    fn rate_deadline(&self) -> Instant {
+        match self.must_leave() {
+            true => Instant::now(),
+            false => Instant::now() + self.entry.concord.request_timeout(),
+        }
+    }
+
     async fn write_with_state(&mut self, lease: &Arc<OwnLease>, keys: ProcessKeys) -> Result<(), Error> {
         if self.seen.is_none() {
-            self.entry.check_state_rights(&keys).await?;
+            self.entry.check_state_rights(&keys, self.rate_deadline()).await?;
         }
         for _ in 0..ATTEMPTS_MAX {
-            let cluster_changes = self.entry.concord.cluster_changes();
-            let snapshot = keys.read(&self.entry.concord).await?;
+            let concord = &self.entry.concord;
+            let cluster_changes = concord.cluster_changes();
+            let read = concord.read_within_rate_until(self.rate_deadline(), || keys.read(concord));
+            let snapshot = read.await?;
             let has_ended =
                 self.listing.is_some() && snapshot.state.is_none() && keys.own(&snapshot).is_none();
             self.seen = Some(SeenMark {
@@ -435,14 +451,20 @@ impl Registrar {
         let is_listed = plan.phase == Phase::Serving;
         let mut revision = snapshot.revision;
         if plan.writes() {
-            let txn = keys
-                .transaction(&self.entry.concord, snapshot, &plan, value)
+            let concord = &self.entry.concord;
+            let prepare = || keys.transaction(concord, snapshot, &plan, value);
+            let txn = concord
+                .read_within_rate_until(self.rate_deadline(), prepare)
                 .await?;
             // From here on, a deletion of the key can be this write.
             self.listing = None;
             self.may_be_listed |= is_listed;
             self.has_open_write = true;
-            let done = self.entry.concord.draft(txn).await?;
+            // It compares all its keys, so it is as safe after a wait as before.
+            let write = || concord.draft(txn.clone()).into_future();
+            let done = concord
+                .read_within_rate_until(self.rate_deadline(), write)
+                .await?;
             if !done.succeeded {
                 return Ok(false);
             }

@@ -21,6 +21,7 @@ use concord_core::value::{Value, ValueFormat};
 use concord_query::service::{Phase, ServiceKeys};
 use concord_value::{Doc, read_stored};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::Entry;
 use crate::concord::Concord;
@@ -180,11 +181,17 @@ impl Entry {
         })
     }
 
-    /// Refuses a caller that could list the instance with a state, but could not unlist it later.
-    pub(super) async fn check_state_rights(&self, keys: &ProcessKeys) -> Result<(), Error> {
+    /// Refuses a caller that could list the instance with a state, but could not unlist it later. Each of its requests waits for
+    /// the rate of a tenant until `deadline`.
+    pub(super) async fn check_state_rights(
+        &self,
+        keys: &ProcessKeys,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         let service = ServiceKeys::new(&self.service);
         for (key, prefix) in [(&keys.state, &service.states), (&keys.listed, &service.listed)] {
-            let checked = self.concord.check_hold(key, KEEP_STATE).await;
+            let check = || self.concord.check_hold(key, KEEP_STATE);
+            let checked = self.concord.read_within_rate_until(deadline, check).await;
             checked.map_err(|error| naming_keys(error, prefix))?;
         }
         Ok(())

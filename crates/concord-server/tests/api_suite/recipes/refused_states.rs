@@ -65,12 +65,24 @@ async fn a_failing_instance_leaves_the_list_and_stays_visible_although_the_quota
     db.tenants().create("acme").await.unwrap();
     let registry = db.registry().ttl(LONG);
     let one = registry.register(SERVICE, "a", "address").await.unwrap();
-    leave_no_bytes(&db).await;
+    let fillers = (0..500).map(|number| (format!("acme:{number:0>200}"), ""));
+    db.put_many(fillers.collect::<Vec<_>>()).await.unwrap();
+    // That is far more than the reserve.
+    db.tenants()
+        .update("acme")
+        .max_storage_bytes(1_u64)
+        .await
+        .unwrap();
     let refused = one.set_failing(&"x".repeat(1_000)).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::QuotaExceeded);
     assert!(registry.instances(SERVICE).await.unwrap().is_empty());
     assert_eq!(shown(&db).await, "failing: ");
     assert_eq!(one.state(), Some(InstanceState::Failing));
+    db.tenants()
+        .update("acme")
+        .max_storage_bytes(1_u64 << 20)
+        .await
+        .unwrap();
     one.set_serving().await.unwrap();
     assert_eq!(registry.instances(SERVICE).await.unwrap().len(), 1);
     db.shutdown().await.unwrap();
@@ -101,7 +113,7 @@ async fn the_node_keeps_the_state_of_a_client_true_and_lists_it_when_there_is_ro
     let cluster = Cluster::start_with_auth(1).await;
     let (db, url) = (cluster.node(0), &cluster.url(0));
     db.tenants().create("acme").await.unwrap();
-    let body = r#"{"value":"address","ttl":"5m","state":"failing","cause":"404"}"#;
+    let body = r#"{"value":{"address":"a:1"},"ttl":"5m","state":"failing","cause":"404"}"#;
     let lease = root(url, "PUT", INSTANCE, body).await["lease"].take();
     let post = async |route: &str, mut body: Json| {
         body["lease"] = lease.clone();
@@ -113,10 +125,7 @@ async fn the_node_keeps_the_state_of_a_client_true_and_lists_it_when_there_is_ro
         }
     };
     limit_keys(db, 1).await;
-    assert_eq!(
-        post("update", json!({"state": "serving"})).await,
-        "quota_exceeded"
-    );
+    assert_eq!(post("update", json!({"state": "serving"})).await, "failing");
     assert_eq!(shown(db).await, REFUSED);
     assert_eq!(post("keep_alive", json!({})).await, "failing");
     limit_keys(db, 2).await;
@@ -127,11 +136,21 @@ async fn the_node_keeps_the_state_of_a_client_true_and_lists_it_when_there_is_ro
     assert_eq!(post("update", json!({"value": long})).await, "quota_exceeded");
     assert_eq!(shown(db).await, "serving: none");
     let failing = json!({"state": "failing", "cause": long});
-    assert_eq!(post("update", failing).await, "quota_exceeded");
-    assert_eq!(shown(db).await, "failing: ");
-    assert_eq!(post("keep_alive", json!({})).await, "failing");
+    assert_eq!(post("update", failing).await, "failing");
+    assert_eq!(shown(db).await, format!("failing: {long}"));
     assert_eq!(post("update", json!({"state": "serving"})).await, "serving");
-    let listed = db.registry().instances(SERVICE).await.unwrap();
-    assert_eq!(listed[0].value.as_text(), Some("address"));
+    let listed = root(url, "GET", "/services/acme%23web", "").await;
+    assert_eq!(listed["instances"][0]["value"], json!({"address": "a:1"}));
     cluster.stop().await;
+}
+
+#[tokio::test]
+async fn an_instance_is_listed_although_that_takes_more_requests_than_the_rate_allows_at_once() {
+    let (db, _dir) = open().await;
+    db.tenants().create("acme").max_ops_per_sec(2).await.unwrap();
+    let token = db.create_token().role("tenant_acme").await.unwrap();
+    let registry = db.as_principal(token.secret.expose()).registry().ttl(LONG);
+    let _one = registry.register(SERVICE, "a", "address").await.unwrap();
+    assert_eq!(shown(&db).await, "serving: none");
+    db.shutdown().await.unwrap();
 }
