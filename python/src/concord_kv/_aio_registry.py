@@ -128,7 +128,10 @@ class Registration(BaseRegistration):
         await self._registrar.set_failure(text(cause, "a cause"))
 
     async def set_serving(self) -> None:
-        """Lists a failing instance again, unless it is drained. An outage has the same effect as on `set_failing`."""
+        """Lists a failing instance again, unless it is drained or a quota keeps it out: `state` tells.
+
+        An outage has the same effect as on `set_failing`.
+        """
         await self._registrar.set_failure(None)
 
     async def ended(self, timeout: Duration | None = None) -> bool:

@@ -123,7 +123,10 @@ class Registration(BaseRegistration):
         finish(self._registrar.set_failure(text(cause, "a cause")))
 
     def set_serving(self) -> None:
-        """Lists a failing instance again, unless it is drained. An outage has the same effect as on `set_failing`."""
+        """Lists a failing instance again, unless it is drained or a quota keeps it out: `state` tells.
+
+        An outage has the same effect as on `set_failing`.
+        """
         finish(self._registrar.set_failure(None))
 
     def ended(self, timeout: Duration | None = None) -> bool:

@@ -457,3 +457,13 @@ async fn a_spent_quota_does_not_stop_the_command() {
     eventually("it returns", async || is_listed().then_some(())).await;
     stop(command).await;
 }
+
+#[tokio::test]
+async fn a_command_starts_and_is_listed_under_a_rate_below_the_requests_of_one_step() {
+    let site = site_with_tenant().await;
+    site.as_root(&["tenant", "update", "acme", "--max-ops-per-sec", "2"]);
+    let command = register_as_member(&site, "1h");
+    let is_listed = || site.as_root(&["registry", "list", "acme#web"]).contains("a:1");
+    eventually("it is listed", async || is_listed().then_some(())).await;
+    stop(command).await;
+}

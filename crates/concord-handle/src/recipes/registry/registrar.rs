@@ -8,8 +8,8 @@
 //! A process with the rights for it keeps a state key, and takes the steps of `state`. Any other one has only its key in the
 //! list: it ignores marks, and revokes its lease while it fails.
 //!
-//! Every step can be cancelled, and can be repeated after an error. Each of its requests waits for the rate of a tenant. If a
-//! refusal began the step again, a fleet would spend the whole rate on first requests.
+//! Every step can be cancelled, and can be repeated after an error. Each request for a state key waits for the rate of a tenant.
+//! If a refusal began the step again, a fleet would spend the whole rate on first requests.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -63,6 +63,8 @@ pub struct Registrar {
     has_open_write: bool,
     /// Whether the key in the list may have the present lease.
     may_be_listed: bool,
+    /// Whether the present step may wait for the rate of a tenant.
+    may_wait: bool,
 }
 
 /// The mark of an instance at a revision.
@@ -118,6 +120,7 @@ impl Registry {
             is_settled: false,
             has_open_write: false,
             may_be_listed: false,
+            may_wait: true,
         })
     }
 }
@@ -187,6 +190,13 @@ impl Registrar {
             return self.handle_end(end);
         }
         self.unsettle();
+        self.may_wait = true;
+        self.settle().await
+    }
+
+    /// Makes the first step like [`Registrar::advance`], but fails with `rate_limited` instead of waiting for the rate.
+    pub async fn begin_at_once(&mut self) -> Result<(), Error> {
+        self.may_wait = false;
         self.settle().await
     }
 
@@ -362,9 +372,9 @@ impl Registrar {
 
     /// Returns until when the next request may wait for the rate. An instance that must leave revokes its lease instead.
     fn rate_deadline(&self) -> Instant {
-        match self.must_leave() {
-            true => Instant::now(),
-            false => Instant::now() + self.entry.concord.request_timeout(),
+        match self.may_wait && !self.must_leave() {
+            true => Instant::now() + self.entry.concord.request_timeout(),
+            false => Instant::now(),
         }
     }
 

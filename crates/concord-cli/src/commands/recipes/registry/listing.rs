@@ -54,7 +54,9 @@ impl<'a> Listing<'a> {
     pub(super) async fn start(&mut self) -> Result<(), CliError> {
         let attempt = match self.args.check {
             Some(_) => self.registrar.check().await,
-            None => self.registrar.advance().await,
+            None if self.args.command.is_empty() => self.registrar.advance().await,
+            // A busy tenant must not delay the start of its server.
+            None => self.registrar.begin_at_once().await,
         };
         let Err(error) = attempt else {
             self.note_change(None);
