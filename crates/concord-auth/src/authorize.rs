@@ -135,10 +135,6 @@ impl fmt::Debug for Spot {
 /// # Errors
 ///
 /// If the principal lacks a permission.
-#[expect(
-    clippy::result_large_err,
-    reason = "only a refusal has one, and it names the missing right"
-)]
 pub fn authorize<T: Request>(principal: &Principal, request: T) -> Result<Authorized<T>, Denied> {
     authorize_or_return(principal, request).map_err(|(denied, _)| denied)
 }
@@ -149,10 +145,6 @@ pub fn authorize<T: Request>(principal: &Principal, request: T) -> Result<Author
 /// # Errors
 ///
 /// If the principal lacks a permission.
-#[expect(
-    clippy::result_large_err,
-    reason = "only a refusal has one, and it names the missing right"
-)]
 pub fn authorize_or_return<T: Request>(
     principal: &Principal,
     request: T,

@@ -50,8 +50,8 @@ pub use self::migrate::{Migrated, MigratedTenants};
 pub use self::pages::{Listed, RowPage};
 pub use self::rows::Rows;
 pub use self::tenants::{
-    EnsureTenantIndex, RowsOfTenants, TenantBatch, TenantEvent, TenantName, TenantRow, TenantTable,
-    TenantWatch, TenantWatcher,
+    EnsureTenantIndex, RowsOfTenants, TenantBatch, TenantEvent, TenantRow, TenantTable, TenantWatch,
+    TenantWatcher,
 };
 pub use self::time::Time;
 use self::transaction::Update;

@@ -6,6 +6,8 @@
 //! its namespace, which the store measures itself.
 
 use core::fmt;
+use core::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 use concord_core::ids::Timestamp;
 use concord_core::namespace::SharedQuota;
@@ -38,10 +40,12 @@ pub const TENANT_ID_BYTES_MAX: usize = NAME_BYTES_MAX - TENANT_ROLE_PREFIX.len()
 
 /// The id of a tenant, which is also its namespace. It follows the rules of a [`Name`], has at most
 /// [`TENANT_ID_BYTES_MAX`] bytes, and is none of [`RESERVED_TENANT_IDS`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+///
+/// It dereferences to `str`, compares and serializes as text, and is cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TenantId {
-    /// The id with the prefix [`TENANT_ROLE_PREFIX`].
-    role: Name,
+    /// The id with the prefix [`TENANT_ROLE_PREFIX`]. The rows of a list share it.
+    role: Arc<Name>,
 }
 
 /// The error for text that is not a valid tenant id.
@@ -81,7 +85,7 @@ impl TenantId {
             let id = id.to_string();
             return Err(InvalidTenantId::Reserved { id });
         }
-        let role = Name::new(format!("{TENANT_ROLE_PREFIX}{id}"))?;
+        let role = Arc::new(Name::new([TENANT_ROLE_PREFIX, id.as_str()].concat())?);
         Ok(Self { role })
     }
 
@@ -107,7 +111,7 @@ impl TenantId {
 
     /// Returns the role of the tokens that belong to the tenant.
     #[must_use]
-    pub const fn role(&self) -> &Name {
+    pub fn role(&self) -> &Name {
         &self.role
     }
 
@@ -143,6 +147,42 @@ impl AsRef<str> for TenantId {
 impl From<&TenantId> for String {
     fn from(id: &TenantId) -> Self {
         id.as_str().to_owned()
+    }
+}
+
+impl From<TenantId> for String {
+    fn from(id: TenantId) -> Self {
+        Self::from(&id)
+    }
+}
+
+impl core::borrow::Borrow<str> for TenantId {
+    fn borrow(&self) -> &str {
+        self.as_str()
+    }
+}
+
+/// The hash of its text, as `Borrow` requires.
+impl Hash for TenantId {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_str().hash(state);
+    }
+}
+
+macro_rules! compares_with {
+    ($($text:ty),+) => {$(
+        impl PartialEq<$text> for TenantId {
+            fn eq(&self, text: &$text) -> bool {
+                self.as_str() == AsRef::<str>::as_ref(text)
+            }
+        }
+    )+};
+}
+compares_with!(str, &str, String);
+
+impl serde::Serialize for TenantId {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self)
     }
 }
 

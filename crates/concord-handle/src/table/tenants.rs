@@ -4,7 +4,6 @@
 //! stands in its place. Not here: which keys are rows (`concord_core::tenant_rows`), and the migration (`migrate/tenants.rs`).
 
 mod index;
-mod name;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -24,7 +23,6 @@ use concord_core::tenant_rows::TenantRows;
 use serde::Serialize;
 
 pub use self::index::EnsureTenantIndex;
-pub use self::name::TenantName;
 pub use self::rows::RowsOfTenants;
 pub use self::watch::{TenantBatch, TenantEvent, TenantWatch, TenantWatcher};
 use super::{Row, Table, read_levels};
@@ -93,7 +91,7 @@ pub struct TenantTable<T> {
 #[non_exhaustive]
 pub struct TenantRow<T> {
     /// The id of the tenant.
-    pub tenant: TenantName,
+    pub tenant: TenantId,
     /// The id of the row in the table of that tenant.
     pub id: String,
     /// The value.
@@ -111,7 +109,7 @@ pub struct TenantRow<T> {
 }
 
 impl<T> TenantRow<T> {
-    fn new(tenant: TenantName, row: Row<T>) -> Self {
+    fn new(tenant: TenantId, row: Row<T>) -> Self {
         Self {
             tenant,
             id: row.id,
@@ -142,16 +140,18 @@ impl<T> TenantTable<T> {
     ///
     /// `invalid_request`, with the id, if that is no valid tenant id. So no id leads to the keys of another tenant or table.
     pub fn tenant(&self, id: impl AsRef<str>) -> Result<Table<T>, Error> {
-        let id = id.as_ref();
-        if let Err(invalid) = TenantId::new(id) {
-            let message = format!("{id:?} is no tenant: {invalid}");
-            return Err(Error::invalid_request(message).with("tenant", id.to_owned()));
-        }
+        let id = tenant_id(id.as_ref())?;
         Ok(Table {
             plan: self.plan,
             ..Table::new(&self.concord, format!("{id}:{}", self.prefix))
         })
     }
+}
+
+fn tenant_id(id: &str) -> Result<TenantId, Error> {
+    TenantId::new(id).map_err(|invalid| {
+        Error::invalid_request(format!("{id:?} is no tenant: {invalid}")).with("tenant", id.to_owned())
+    })
 }
 
 /// Returns the tenant of a row, and the prefix of that tenant's table. The node has checked that the key is a row.

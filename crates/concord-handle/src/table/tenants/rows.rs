@@ -12,7 +12,7 @@ use concord_core::view::LookupKeys;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use serde::de::DeserializeOwned;
 
-use super::{TenantName, TenantRow, TenantTable, of_tenant_row, owner};
+use super::{TenantId, TenantRow, TenantTable, of_tenant_row, owner, tenant_id};
 use crate::concord::text_times::IndexTimes;
 use crate::concord::{IndexValue, Lookup, Operation, Page, Scan};
 use crate::error::Error;
@@ -80,7 +80,8 @@ impl<T, R> RowsOfTenants<'_, T, R> {
 /// Converts the records of one read to rows.
 struct Converter<'a> {
     rows: &'a TenantRows,
-    last_tenant: Option<TenantName>,
+    /// The rows of a tenant share its id, because most of the time of a list goes to allocations.
+    last_tenant: Option<TenantId>,
 }
 
 impl<'a> Converter<'a> {
@@ -110,13 +111,12 @@ impl<'a> Converter<'a> {
         read: impl FnOnce(&str) -> Result<Row<T>, Error>,
     ) -> Result<TenantRow<T>, Error> {
         let (tenant, prefix) = owner(self.rows, key)?;
-        match read(prefix) {
-            Ok(row) => Ok(TenantRow::new(
-                TenantName::after(&mut self.last_tenant, tenant),
-                row,
-            )),
-            Err(error) => Err(of_tenant_row(error, self.rows, key)),
-        }
+        let row = read(prefix).map_err(|error| of_tenant_row(error, self.rows, key))?;
+        let tenant = match &self.last_tenant {
+            Some(last) if last == tenant => last.clone(),
+            Some(_) | None => self.last_tenant.insert(tenant_id(tenant)?).clone(),
+        };
+        Ok(TenantRow::new(tenant, row))
     }
 }
 

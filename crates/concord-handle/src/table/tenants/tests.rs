@@ -156,6 +156,8 @@ async fn row_that_does_not_fit_has_its_error_in_a_lookup_of_all_tenants() {
     let error = rows[0].as_ref().unwrap_err();
     assert_eq!((error.text("tenant"), error.text("id")), (Some("a"), Some("1")));
     assert_eq!(rows[1].as_ref().unwrap().tenant, "b");
+    let tenants = std::collections::HashSet::from([rows[1].as_ref().unwrap().tenant.clone()]);
+    assert!(tenants.contains("b"));
     assert_eq!(json!(rows[1].as_ref().unwrap())["tenant"], "b");
     let page = routes.tenant("b").unwrap().list().page().await.unwrap();
     assert_eq!(json!(page)["rows"][0]["value"]["host"], "x");

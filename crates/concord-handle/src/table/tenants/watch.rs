@@ -17,7 +17,7 @@ use concord_value::ToDoc as _;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use serde::de::DeserializeOwned;
 
-use super::{TenantName, TenantTable, of_tenant_row, owner};
+use super::{TenantId, TenantTable, of_tenant_row, owner, tenant_id};
 use crate::concord::{Operation, Watch, Watcher};
 use crate::error::Error;
 use crate::shape::RowType;
@@ -142,7 +142,7 @@ pub struct TenantEvent<T> {
     /// Whether the row was written, was deleted or has expired.
     pub kind: ChangeKind,
     /// The id of the tenant.
-    pub tenant: TenantName,
+    pub tenant: TenantId,
     /// The id of the row in the table of that tenant.
     pub id: String,
     /// The revision of the change.
@@ -189,7 +189,7 @@ impl<T: DeserializeOwned> TenantWatcher<T> {
         let (tenant, prefix) = owner(&self.rows, event.key.as_bytes())?;
         Ok(TenantEvent {
             kind: event.kind,
-            tenant: TenantName::new(tenant),
+            tenant: tenant_id(tenant)?,
             id: id_text(prefix, &event.key)?.to_owned(),
             revision: event.revision,
             position,
