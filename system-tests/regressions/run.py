@@ -70,9 +70,10 @@ def install_tools(folder: Path) -> Path:
 
 
 def assemble(folder: Path, checkout: Path, program: Path) -> None:
-    """Puts the package and the program of one release beside the present tests."""
+    """Puts the package, the program and the manual of one release beside the present tests."""
     shutil.copytree(checkout / "python/src", folder / "src")
     shutil.copy(checkout / "python/pyproject.toml", folder)
+    (folder / "docs").symlink_to((checkout / "docs").resolve(strict=True))
     (folder / "bin").mkdir()
     (folder / "bin/concord").symlink_to(program.resolve(strict=True))
     shutil.copytree(CHECKOUT / "python/tests", folder / "tests", ignore=shutil.ignore_patterns("__pycache__"))

@@ -206,7 +206,7 @@ def test_after_a_long_outage_only_a_waiter_that_can_retry_has_its_key(cluster):
 
 
 def test_the_client_of_the_manual_waits_at_a_node_that_answers_and_leaves_nothing(node):
-    page = Path(__file__).resolve().parents[2] / "docs/reference/http-locks.md"
+    page = Path(__file__).resolve().parents[1] / "docs/reference/http-locks.md"
     program = page.read_text().split("```python\n")[1].split("```")[0]
     held = succeed(node, "POST", "/locks/nightly", {"ttl": "10m"})
     # The first address refuses connections.
